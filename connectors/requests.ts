@@ -55,7 +55,7 @@ function checkCaches (
 }
 
 class RequestStream extends ConcurrentMap<Fields, { request: Fields, response: Value }> {
-  readonly counts = this.tally
+  readonly counts = this.counters
   readonly #ending = new AbortController()
 
   constructor (

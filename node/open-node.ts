@@ -30,7 +30,7 @@ import { type NodeContext, undoAll } from './context.js'
 export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promise<MillpondNode> {
   const environment = environmentOf(wiring, 'openNode')
   const { limits, ports } = environment
-  const turns = timeSlicerOf(ports)
+  const slicer = timeSlicerOf(ports)
   // Capture these now, because the program may change its wiring or working directory while this
   // function yields.
   const { openStore: openOwn, network: givenNetwork, onInside } = wiring
@@ -63,7 +63,7 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   try {
     for (const [cache, shape] of shapesOf(checked)) {
       environment.metering?.of(cache) // creates its counters before the first event
-      const opened = await turns.run(() =>
+      const opened = await slicer.run(() =>
         openStore(checked, cache, shape, environment, { openOwn, beforeMigration })
       )
       own.set(cache, { ...opened, shape })
@@ -71,9 +71,9 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
       if (checked.memoryBudgetBytes !== undefined) assertSpills(opened)
     }
     name = checked.name ?? own.values().find(it => it.lastNode !== undefined)?.lastNode ?? name
-    const context = await turns.run(connect)
+    const context = await slicer.run(connect)
     undo.push(() => context.messenger.transport.close())
-    if (turns.isOver()) await turns.next()
+    if (slicer.isOver()) await slicer.next()
     const shelved = openOwn === undefined ? offlineCaches(checked, limits) : undefined
     const withNewClient = isAlone ? undefined : newClientsOf(config, { ...environment, network })
     const node = new LocalNode(name, { ...checked, shelved }, own, { ...context, withNewClient })

@@ -102,7 +102,7 @@ export interface Watcher {
   /** A node says that these shards have changed there. */
   hinted(node: string, shards: Iterable<number>): void
   /** @param view a number that stays the same as long as the replicas and their digests do */
-  look(view: number): void
+  check(view: number): void
 }
 
 export type CacheWatchOptions = {
@@ -177,16 +177,18 @@ export class CacheWatch {
     if (this.#isInRound) return
     this.#isInRound = true
     const { ports, limits } = this.#options
-    const turns = timeSlicerOf(ports)
+    const slicer = timeSlicerOf(ports)
     while (this.#hinted.size > 0 || this.#isCheckDue) {
       const [hinted, view] = [this.#hinted, this.#isCheckDue ? this.#viewNow() : undefined]
       this.#hinted = new Map()
       this.#isCheckDue = false
       for (const [i, watcher] of [...this.#watchers].entries()) {
-        if (i >= limits.maxAskingConsumers && turns.isOver()) await turns.runWithPriority(() => {})
+        if (i >= limits.maxAskingConsumers && slicer.isOver()) {
+          await slicer.runWithPriority(() => {})
+        }
         if (!this.#watchers.has(watcher)) continue
         for (const [node, shards] of hinted) watcher.hinted(node, shards)
-        if (view !== undefined) watcher.look(view)
+        if (view !== undefined) watcher.check(view)
       }
     }
     this.#isInRound = false

@@ -136,7 +136,7 @@ export class Replicator {
   keysRead = 0
   /** The incarnation of this node. */
   readonly incarnation: number
-  readonly #tally: RepairCounters
+  readonly #counters: RepairCounters
   readonly #repairs: RepairScheduler
   readonly #store: OwnStore
   readonly #persister: Persister
@@ -222,9 +222,9 @@ export class Replicator {
     const merging = { shards, held, stored, gaps: backoff, traces }
     const inbox = this.inbox = new Inbox(context, merging)
     const stores = { shards, persister, sources }
-    const tally = this.#tally = new RepairCounters(context)
-    const roundTrips = new SketchRoundTrips(context, { client, shards, held, tally })
-    const roundParts = { client, roundTrips, tally }
+    const counters = this.#counters = new RepairCounters(context)
+    const roundTrips = new SketchRoundTrips(context, { client, shards, held, counters })
+    const roundParts = { client, roundTrips, counters }
     const exchange = new Exchange(context, {
       ...stores,
       ...roundParts,
@@ -240,7 +240,10 @@ export class Replicator {
     const digests = new DigestWatch()
     const near = new NearReplicas(context, peers)
     const repairing = { client, inbox, exchange, rest: backoff, digests, held, shards }
-    const repairs = new RepairScheduler(context, { ...repairing, turns: new PeerOrder(near, held) })
+    const repairs = new RepairScheduler(context, {
+      ...repairing,
+      peerOrder: new PeerOrder(near, held)
+    })
     this.#repairs = repairs
     const feed = this.#feed = new DeltaFeed(context, { peers, inbox, repairs })
     held.listen({
@@ -436,7 +439,7 @@ export class Replicator {
 
   /** Anti-entropy statistics, for the status. */
   get repairStats (): RepairStats & { readonly waitingGroups: number } {
-    return { ...this.#tally.figures, waitingGroups: this.#repairs.waitingGroups }
+    return { ...this.#counters.stats, waitingGroups: this.#repairs.waitingGroups }
   }
 
   /** Queue sizes, for checks that the queues stay bounded and drain. */

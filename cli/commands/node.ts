@@ -34,7 +34,7 @@ class StartupDenials {
 
   constructor (private readonly onEvent: OnMillpondEvent, private readonly limits: Limits) {}
 
-  hear (event: MillpondEvent): void {
+  receive (event: MillpondEvent): void {
     const error = event.type === 'connection-problem' ? event.error : undefined
     const held = this.#held
     if (!(error instanceof PermissionError) || !held || held.size >= this.limits.maxStatusItems) {
@@ -102,7 +102,7 @@ async function runUntilStopped (flags: NodeFlags, signal: AbortSignal): Promise<
     signal,
     onEvent (event) {
       if (event.type === 'drain-ended') isHandedOver = false
-      return denials.hear(event)
+      return denials.receive(event)
     }
   })).catch(async (error: unknown) => {
     await server?.close()

@@ -61,7 +61,7 @@ interface OpenItem {
 }
 
 export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
-  protected readonly tally = { mapped: 0, failed: 0, inFlight: 0 }
+  protected readonly counters = { mapped: 0, failed: 0, inFlight: 0 }
   readonly #queues = new Map<unknown, { first: OpenItem, last: OpenItem }>()
   readonly #capacity: number
   readonly #queueKeyOf: (item: In) => unknown
@@ -84,7 +84,7 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
   protected abstract resultOf (item: In): Promise<Out | undefined>
 
   protected get open (): number {
-    return this.tally.inFlight
+    return this.counters.inFlight
   }
 
   protected get hasCapacity (): boolean {
@@ -96,7 +96,7 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
     const queue = this.#queues.get(name)
     if (queue === undefined) this.#queues.set(name, { first: open, last: open })
     else queue.last = queue.last.next = open
-    this.tally.inFlight++
+    this.counters.inFlight++
     this.#outcomeOf(item)
       .then(result => {
         open.done = { result }
@@ -108,11 +108,11 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
   async #outcomeOf (item: In): Promise<unknown> {
     try {
       const result = await this.resultOf(item)
-      this.tally.mapped++
+      this.counters.mapped++
       return result
     } catch (error) {
       if (this.destroyed) return undefined
-      this.tally.failed++
+      this.counters.failed++
       if (this.#onFailed === undefined || error instanceof ClosedError) throw error
       return await this.#onFailed(asError(error), item)
     }
@@ -124,7 +124,7 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
       // A push may synchronously add the next item to this queue, so update the queue only
       // afterwards.
       this.give(queue.first.done.result as Out)
-      this.tally.inFlight--
+      this.counters.inFlight--
       if (queue.first.next === undefined) {
         this.#queues.delete(name)
         break
@@ -403,7 +403,7 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     const { hits: nearHits = 0, misses: singles = 0 } = this.#near?.counts ?? {}
     const reads = this.#lookups.reads + queries + singles
     const loads = this.#loads?.counts ?? { loads: 0, failedWriteBacks: 0 }
-    return { ...this.tally, ...ownCounts, reads, nearHits, ...loads }
+    return { ...this.counters, ...ownCounts, reads, nearHits, ...loads }
   }
 
   override _destroy (error: Error | null, destroyed: StreamCallback): void {

@@ -210,23 +210,23 @@ export function sendOther (
   if ('changed' in event) return sendCopied(cache, event, given)
   const { ifForgotten = 'refuse', ...options } = given
   const { key, at } = event
-  const dated = { ifForgotten, ...at !== undefined && { at } }
+  const timed = { ifForgotten, ...at !== undefined && { at } }
   if (!('sequence' in event)) {
     const { ttlMs: _, ...rest } = options
     if ('increment' in event) {
       const { increment, by, id, position } = event
       const identity = { ...id !== undefined && { id }, ...position !== undefined && { position } }
-      return cache.increment(key, increment, by, { ...options, ...dated, ...identity })
+      return cache.increment(key, increment, by, { ...options, ...timed, ...identity })
     }
     if ('addTo' in event) {
-      return cache.addToSet(key, event.addTo, event.elements, { ...options, ...dated })
+      return cache.addToSet(key, event.addTo, event.elements, { ...options, ...timed })
     }
     const { position } = event
-    return cache.delete(key, { ...rest, ...dated, ...position !== undefined && { position } })
+    return cache.delete(key, { ...rest, ...timed, ...position !== undefined && { position } })
   }
   const { fields, sequence } = event
   const patch = Object.entries(fields).map(([name, value]) => [name, { value, sequence }] as const)
-  return cache.patch(key, Object.fromEntries(patch), { ...options, ...dated })
+  return cache.patch(key, Object.fromEntries(patch), { ...options, ...timed })
 }
 
 /** The record exists in the source now, so a forgotten delete of another key must not block it. */

@@ -101,7 +101,7 @@ export async function browse (
   { from, isOneShard = false, keeps = () => true, signal }: BrowseOptions,
   { maxDashboardRecords, maxDashboardScans }: Limits
 ): Promise<BrowsedPage<FoundRecord>> {
-  if (router.isUndiscovered) await requests.heard(router, requests.begin({ signal }))
+  if (router.isUndiscovered) await requests.untilDiscovered(router, requests.begin({ signal }))
   const { cache, topology, topology: { shape } } = router
   const startOf = (shard: number | undefined) => shard === undefined ? null : { shard, after: null }
   let next: BrowsePosition | null = from ?? startOf(topology.shardsOf(0)[0])

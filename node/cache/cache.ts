@@ -70,7 +70,7 @@ const IMPORT: ReadonlySet<string> = new Set<keyof ImportOptions>([...CALL_OPTION
 
 interface CacheOptions
   extends
-    Omit<WriteDispatcherOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'turns' | 'ports'>
+    Omit<WriteDispatcherOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'slicer' | 'ports'>
 {
   readonly kinds: FieldKinds
   /** Default: a plain WriteDispatcher. */
@@ -123,7 +123,7 @@ export class Cache<out S extends Schema = Schema> {
   readonly #local: CacheOptions['local']
   readonly #limits: Limits
   readonly #kinds: FieldKinds
-  readonly #turns: TimeSlicer
+  readonly #slicer: TimeSlicer
   readonly #dispatcher: WriteDispatcher
   readonly #recentAdds: RecentAdds
   readonly #gets: GetBatches
@@ -133,15 +133,15 @@ export class Cache<out S extends Schema = Schema> {
 
   constructor (options: CacheOptions) {
     const { readers, readers: { router, limits, ports } } = options
-    const [name, turns] = [router.cache, timeSlicerOf(ports)]
-    const ofWrites = { ...options, name, limits, router, monotonic: ports.clock, turns, ports }
+    const [name, slicer] = [router.cache, timeSlicerOf(ports)]
+    const ofWrites = { ...options, name, limits, router, monotonic: ports.clock, slicer, ports }
     this.name = name
     this.#options = options
     this.#readers = readers
     this.#local = options.local
     this.#limits = limits
     this.#kinds = options.kinds
-    this.#turns = turns
+    this.#slicer = slicer
     this.#dispatcher = options.dispatcherOf?.(ofWrites) ?? new WriteDispatcher(ofWrites)
     this.#recentAdds = new RecentAdds(ports.clock, limits.maxWritesInFlight)
     this.#gets = new GetBatches(readers)
@@ -270,7 +270,7 @@ export class Cache<out S extends Schema = Schema> {
     const writes = parts.map(({ body: { row, operations }, at = options.at }): Write =>
       operations === undefined
         ? this.#dispatcher.stamped(checked, row, { at, ifForgotten })
-        : this.#dated(checked, operations, { at, ifForgotten })
+        : this.#withEventTime(checked, operations, { at, ifForgotten })
     )
     return this.#dispatcher.sendAll(writes, options)
   }
@@ -437,11 +437,14 @@ export class Cache<out S extends Schema = Schema> {
     const checked = checkKey(key, this.#limits)
     for (const { field, kind } of given) this.#kinds.assert(field, kindOfOperation(kind).name)
     const operations = checkOperations(given, this.#limits)
-    return this.#dispatcher.send(this.#dated(checked, operations, options, identity), options)
+    return this.#dispatcher.send(
+      this.#withEventTime(checked, operations, options, identity),
+      options
+    )
   }
 
   /** @param operations checked copies, which are given their times */
-  #dated (
+  #withEventTime (
     key: string,
     operations: readonly Operation[],
     dating: WriteTimeOptions,
@@ -486,7 +489,7 @@ export class Cache<out S extends Schema = Schema> {
   }
 
   readonly #readWhole = (): undefined => {
-    this.#turns.beforeLargeChunk()
+    this.#slicer.beforeLargeChunk()
   }
 
   #readPart (part: RecordPart): LargeRead {
@@ -504,7 +507,7 @@ export class Cache<out S extends Schema = Schema> {
     const meter = this.#readers.meters?.get
     // A client's gets always wait for the network, so a loop of them cannot starve the event loop.
     const waitsAnyway = this.#local === undefined && areDefault(options)
-    if (waitsAnyway || !this.#turns.isOverSampled()) {
+    if (waitsAnyway || !this.#slicer.isOverSampled()) {
       return this.#get(checked, options, part, undefined, meter)
     }
     const read = this.#getLater(checked, options, part)
@@ -516,9 +519,9 @@ export class Cache<out S extends Schema = Schema> {
     options: CallOptions,
     part: RecordPart | undefined
   ): Promise<RecordOf<S> | undefined> {
-    if (options.signal?.aborted === true) await this.#turns.giveWay(0)
+    if (options.signal?.aborted === true) await this.#slicer.giveWay(0)
     const call = this.#readers.requests.begin(options)
-    await unlessAborted(this.#turns.nextForCall(call.timeoutMs), call.signal, 'no')
+    await unlessAborted(this.#slicer.nextForCall(call.timeoutMs), call.signal, 'no')
     return await this.#get(key, options, part, call)
   }
 
@@ -539,7 +542,9 @@ export class Cache<out S extends Schema = Schema> {
     try {
       if (options.signal?.aborted === true) throw abortedBy(options.signal, 'no')
       // A read from memory needs no deadline, so `call` is created only on demand.
-      if (router.isUndiscovered) await requests.heard(router, call ??= requests.begin(options))
+      if (router.isUndiscovered) {
+        await requests.untilDiscovered(router, call ??= requests.begin(options))
+      }
       const shard = local?.shards.homeOf(key) ?? router.topology.shardOf(key)
       const group = router.topology.groupOf(shard)
       const place = replicaForKey(readers, local, key, group)
@@ -578,7 +583,7 @@ export class Cache<out S extends Schema = Schema> {
     const begunMs = readers.meters?.get.begin() ?? 0
     const read = getMany(readers, local, checkKeys(keys, readers.limits), options)
     const records = readers.meters?.get.until(begunMs, read) ?? read
-    return this.#turns.atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
+    return this.#slicer.atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
   }
 
   /** Whether there is such a record. Fails as get does. */
@@ -813,11 +818,11 @@ export class Cache<out S extends Schema = Schema> {
   flush (none?: never): Promise<void> {
     assertNoOptions(none, 'flush')
     this.#assertOpen()
-    return this.#turns.atEnd(this.#flush(), Infinity)
+    return this.#slicer.atEnd(this.#flush(), Infinity)
   }
 
   async #flush (): Promise<void> {
-    const rest = this.#local?.flushes.inTurns()
+    const rest = this.#local?.flushes.inSlices()
     if (rest !== undefined) await rest
     await this.#dispatcher.flush()
   }
@@ -870,7 +875,7 @@ export class Cache<out S extends Schema = Schema> {
     checkCallOptions(options, 'versionsOf')
     const readers = this.#readers
     const versions = readFieldVersions(readers, checkKey(key, readers.limits), options)
-    return this.#turns.atEnd(versions)
+    return this.#slicer.atEnd(versions)
   }
 
   /**
@@ -883,7 +888,7 @@ export class Cache<out S extends Schema = Schema> {
     checkCallOptions(options, 'cursorOf')
     const readers = this.#readers
     const cursor = cursorOfKeys(readers, this.#local, checkKeys(keys, readers.limits), options)
-    return this.#turns.atEnd(cursor)
+    return this.#slicer.atEnd(cursor)
   }
 
   /**
@@ -901,7 +906,7 @@ export class Cache<out S extends Schema = Schema> {
     const readers = this.#readers
     const texts = checkTexts(cursor, 'cursor', 'a cursor or a list of cursors')
     const records = getAfter(readers, texts, checkKeys(keys, readers.limits), options)
-    return this.#turns.atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
+    return this.#slicer.atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
   }
 
   /**
@@ -920,7 +925,7 @@ export class Cache<out S extends Schema = Schema> {
     if (options.limit !== undefined) checkPageLimit(options.limit, readers.limits)
     this.#kinds.assertWhere(asked)
     const result = queryWithin(readers, asked, readOptions(options, WITHIN))
-    return this.#turns.atEnd(result) as Promise<
+    return this.#slicer.atEnd(result) as Promise<
       QueryResult<CacheRecord<RecordOf<S>>>
     >
   }
@@ -997,7 +1002,7 @@ export class Cache<out S extends Schema = Schema> {
     this.#assertOpen()
     checkGroup(group, this.#limits)
     checkCallOptions(options, 'describeGroup')
-    return this.#turns.atEnd(describeGroup(this.#readers, group, options))
+    return this.#slicer.atEnd(describeGroup(this.#readers, group, options))
   }
 
   /**
@@ -1016,7 +1021,7 @@ export class Cache<out S extends Schema = Schema> {
     const { preview = false } = options
     assertBooleans({ preview })
     const checked = checkFrom(to, this.#versionAt, 'to')
-    return this.#turns.atEnd(
+    return this.#slicer.atEnd(
       resetGroup(this.#readers, group, checked, options)
     )
   }
@@ -1043,7 +1048,7 @@ export class Cache<out S extends Schema = Schema> {
     checkGroup(consumerGroup, this.#limits)
     checkCallOptions(options, isPaused ? 'pauseGroup' : 'resumeGroup')
     const request = { consumerGroup, isPaused, version: this.#dispatcher.versionAt() }
-    return this.#turns.atEnd(pauseGroup(this.#readers, request, options))
+    return this.#slicer.atEnd(pauseGroup(this.#readers, request, options))
   }
 
   /**
@@ -1077,7 +1082,7 @@ export class Cache<out S extends Schema = Schema> {
     this.#assertOpen()
     checkCallOptions(options, 'consumerGroups')
     const { readers } = this.#options
-    return this.#turns.atEnd(listGroups(readers, options))
+    return this.#slicer.atEnd(listGroups(readers, options))
   }
 
   /**
@@ -1098,7 +1103,7 @@ export class Cache<out S extends Schema = Schema> {
     checkGroup(group, limits)
     checkCallOptions(options, 'forgetGroup')
     const version = this.#dispatcher.versionAt()
-    return this.#turns.atEnd(forgetGroup(readers, group, version, options))
+    return this.#slicer.atEnd(forgetGroup(readers, group, version, options))
   }
 
   /**
@@ -1148,7 +1153,7 @@ export class Cache<out S extends Schema = Schema> {
       drawIncarnation: () => drawIncarnation(readers.ports),
       dateOf: atMs => this.#dispatcher.versionAt(atMs)
     }, options)
-    return this.#turns.atEnd(importing.run(items))
+    return this.#slicer.atEnd(importing.run(items))
   }
 
   /**

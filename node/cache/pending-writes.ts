@@ -260,7 +260,7 @@ export interface WriteCallContext {
    * Calls that do no work also yield to the event loop, because a loop may repeat them until they
    * succeed.
    */
-  readonly turns: Pick<TimeSlicer, 'giveWay'>
+  readonly slicer: Pick<TimeSlicer, 'giveWay'>
   /** Called for each write that fails after the call has returned, whether or not it is awaited. */
   readonly onWriteFailed: (cache: string, key: string, error: unknown) => void
   /** Called for each write that reaches its write concern. */
@@ -345,7 +345,7 @@ export class WriteCall implements WriteCaller {
   }
 
   async #reject (failure: Error): Promise<never> {
-    await this.#context.turns.giveWay(0) // the call may have used up its time slice
+    await this.#context.slicer.giveWay(0) // the call may have used up its time slice
     throw this.#mayHaveChanged && failure instanceof MillpondError
       ? asPartialFailure(failure, 'other parts of the call may have been written')
       : failure
@@ -496,21 +496,21 @@ function factsOf (error: Error): { code: string, changed: Changed, retryable: bo
  */
 
 export class WriteFailures {
-  readonly #turns: TimeSlicer
+  readonly #slicer: TimeSlicer
   readonly #onEvent: OnMillpondEvent
   /** The failures of at most one time slice. */
   readonly #pending: MillpondEvent[] = []
   #closed = false
 
-  constructor (turns: TimeSlicer, onEvent: OnMillpondEvent) {
-    this.#turns = turns
+  constructor (slicer: TimeSlicer, onEvent: OnMillpondEvent) {
+    this.#slicer = slicer
     this.#onEvent = onEvent
   }
 
   readonly add = (cache: string, key: string, error: unknown): void => {
     if (this.#pending.push({ type: 'write-failed', cache, key, error }) > 1) return
-    if (this.#closed || !this.#turns.isOver()) this.#emit()
-    else void this.#turns.next().then(() => this.#emit())
+    if (this.#closed || !this.#slicer.isOver()) this.#emit()
+    else void this.#slicer.next().then(() => this.#emit())
   }
 
   #emit (): void {

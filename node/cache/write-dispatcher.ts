@@ -139,7 +139,7 @@ export class WriteDispatcher {
     this.#options = options
     this.#epochs = new FlushEpochs(options.name, options.limits)
     this.#records = options.forwarder.recordClock
-    const { name, turns, onWriteFailed, meter, ports, limits, forwarder } = options
+    const { name, slicer, onWriteFailed, meter, ports, limits, forwarder } = options
     const queue = this.#queue = new WriteQueue({
       ports,
       limits,
@@ -149,7 +149,13 @@ export class WriteDispatcher {
       onBusy: () => this.#unsent.begin()
     })
     forwarder.restamping.onRestamped = (key, restamps) => queue.raise(key, restamps)
-    this.#callContext = { name, turns, onWriteFailed, meter, onSettled: () => queue.noteProgress() }
+    this.#callContext = {
+      name,
+      slicer,
+      onWriteFailed,
+      meter,
+      onSettled: () => queue.noteProgress()
+    }
   }
 
   /** The time limit of a write whose caller gives none. */
@@ -280,9 +286,9 @@ export class WriteDispatcher {
    * Sends the writes of one call, and settles when all have finished. If it throws, none was sent.
    */
   sendAll (writes: readonly Write[], options: AckOptions): Promise<void> {
-    const { local, turns } = this.#options
+    const { local, slicer } = this.#options
     const terms = this.#termsOf(options)
-    if (writes.length === 0) return turns.giveWay(0)
+    if (writes.length === 0) return slicer.giveWay(0)
     const call = this.#call(options)
     const dispatchAll = () => writes.forEach((write, i) => this.#add(write, terms, call, i === 0))
     if (local === undefined) dispatchAll()

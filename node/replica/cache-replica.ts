@@ -489,7 +489,7 @@ export class CacheReplica {
       lostGroups,
       scrub: this.replicator.maintenance.scrub.status,
       lag: inbox.lag,
-      ...this.replicator.exchange.progress.figures,
+      ...this.replicator.exchange.progress.stats,
       repair: this.replicator.repairStats,
       ...this.replicator.regions && { regions: this.replicator.regions.status },
       unstoredBytes: this.#persister.unstoredBytes,

@@ -34,7 +34,7 @@ async function cursorsOfGroup (
   options: CallOptions
 ): Promise<Map<number, Uint8Array>> {
   const { router, requests } = context
-  if (router.isUndiscovered) await requests.heard(router, requests.begin(options))
+  if (router.isUndiscovered) await requests.untilDiscovered(router, requests.begin(options))
   const [commits, cursors] = [commitsOf(context, name, options), new Map<number, Uint8Array>()]
   for (const group of router.topology.allGroups()) {
     const found = await commits.readInSync(group, requests.begin(options))
@@ -64,7 +64,7 @@ export async function listGroups (
   { router, requests }: ReadContext,
   options: CallOptions
 ): Promise<ListedGroup[]> {
-  if (router.isUndiscovered) await requests.heard(router, requests.begin(options))
+  if (router.isUndiscovered) await requests.untilDiscovered(router, requests.begin(options))
   const { cache, topology } = router
   const found = new Map<string, ListedGroup>()
   for (const group of topology.allGroups()) {
@@ -230,7 +230,7 @@ export async function describeGroup (
   onWaiting: (group: number, position: number) => void = () => {}
 ): Promise<DescribedGroup | undefined> {
   const { router, requests } = context
-  if (router.isUndiscovered) await requests.heard(router, requests.begin(options))
+  if (router.isUndiscovered) await requests.untilDiscovered(router, requests.begin(options))
   const [described, waiting] = await withSameShards(router, async () => {
     const found = new Map<number, number>()
     return [await describeOnce(context, name, options, found), found] as const
@@ -466,7 +466,7 @@ export async function resetGroup (
   { preview = false, ...options }: ResetOptions
 ): Promise<GroupLag> {
   const { router, requests } = context
-  if (router.isUndiscovered) await requests.heard(router, requests.begin(options))
+  if (router.isUndiscovered) await requests.untilDiscovered(router, requests.begin(options))
   return await withSameShards(router, () => resetOnce(context, name, to, preview, options))
 }
 
@@ -561,7 +561,7 @@ export async function forgetGroup (
   const { router, requests, limits, ports } = context
   const shards = router.isUndiscovered ? 0 : router.shape.shards
   const call = requests.begin(options, shards / limits.maxCursorsInFlight)
-  if (router.isUndiscovered) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.untilDiscovered(router, call)
   const { topology } = router
   const commits = commitsOf(context, consumerGroup, options)
   const groups = [...topology.allGroups()]

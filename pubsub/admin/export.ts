@@ -35,8 +35,8 @@ export async function* exportAll (
   { after: first, groups = [], ...bounds }: ExportOptions
 ): AsyncGenerator<Exported, void, undefined> {
   const { router, requests, limits, ports } = context
-  const turns = timeSlicerOf(ports)
-  if (router.isUndiscovered) await requests.heard(router, requests.begin(bounds))
+  const slicer = timeSlicerOf(ports)
+  if (router.isUndiscovered) await requests.untilDiscovered(router, requests.begin(bounds))
   const { cache, topology } = router
   const firstShard = first === undefined ? 0 : topology.firstOf(topology.shardOf(first))
   const resets = new Set<number>()
@@ -89,7 +89,7 @@ export async function* exportAll (
       const { places, entries } = lowest.next
       lowest.next = undefined
       after = lowest.after
-      if (turns.isOver()) await turns.next()
+      if (slicer.isOver()) await slicer.next()
       const seenBy = groups.filter((_, place) => places.includes(place))
       for (const entry of exportedOf(entries)) {
         end++

@@ -209,14 +209,14 @@ class ImportBatches {
    */
   async send (): Promise<void> {
     const { router: { topology }, ports } = this.#context
-    const turns = timeSlicerOf(ports)
+    const slicer = timeSlicerOf(ports)
     const items = this.#items
     this.#items = []
     this.#bytes = HEAD_BYTES
     const records = await this.#fetchExisting([...new Set(items.map(({ entry }) => entry.key))])
     const left: ImportedItem[] = []
     for (const item of items) {
-      if (turns.isOver()) await turns.next()
+      if (slicer.isOver()) await slicer.next()
       const { key } = item.entry
       const record = records.get(key) as ExistingRecord
       this.#last = [key, record]
@@ -576,8 +576,8 @@ export class Import {
 
   async run (items: AsyncIterable<Exported> | Iterable<Exported>): Promise<ImportResult> {
     const { router, requests, ports } = this.#context
-    const turns = timeSlicerOf(ports)
-    if (router.isUndiscovered) await requests.heard(router, requests.begin(this.#bounds))
+    const slicer = timeSlicerOf(ports)
+    if (router.isUndiscovered) await requests.untilDiscovered(router, requests.begin(this.#bounds))
     let isSending = false
     try {
       let number = 0
@@ -585,7 +585,7 @@ export class Import {
       // the record is complete.
       let held: ImportedItem[] = []
       for await (const item of items) {
-        if (turns.isOver()) await turns.next()
+        if (slicer.isOver()) await slicer.next()
         const taken = this.#checked(item, ++number)
         const entry = taken === undefined || 'table' in taken ? undefined : taken
         isSending = true

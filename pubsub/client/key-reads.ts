@@ -172,7 +172,7 @@ export async function getMany (
   const found: Found = []
   const distinct = [...new Set(keys)]
   const call = readers.requests.begin(options)
-  if (readers.router.isUndiscovered) await readers.requests.heard(readers.router, call)
+  if (readers.router.isUndiscovered) await readers.requests.untilDiscovered(readers.router, call)
   const { limits, requests } = readers
   const elsewhere: WantedKey[] = []
   // Even a call without keys takes a time slice, so that a loop of such calls yields.
@@ -321,7 +321,7 @@ export async function cursorOfKeys (
 ): Promise<string> {
   const { router, requests } = context
   const call = requests.begin(options)
-  if (router.isUndiscovered) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.untilDiscovered(router, call)
   return await withSameShards(router, () => endsOfKeys(context, local, keys, call))
 }
 
@@ -365,7 +365,7 @@ export async function getAfter (
 ): Promise<Array<Fields | undefined>> {
   const { router, requests, limits } = context
   const call = requests.begin(options)
-  if (router.isUndiscovered) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.untilDiscovered(router, call)
   const { cache, topology } = router
   const home = { cache, topology }
   const shards = new Set(keys.map(key => topology.shardOf(key)))
@@ -420,7 +420,7 @@ export async function getIfAfter (
 ): Promise<{ readonly fields: Fields | undefined, readonly isAfter: boolean }> {
   const { router, requests, limits, replicaToRead } = context
   const call = requests.begin(options)
-  if (router.isUndiscovered) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.untilDiscovered(router, call)
   const { cache, topology, topology: { shape } } = router
   const replica = replicaToRead?.(key) ??
     router.replicas(topology.groupOf(topology.shardOf(key)))[0]
@@ -470,7 +470,7 @@ export class DocumentReader {
   async read (options: CallOptions): Promise<DocumentUpdates> {
     const { context, context: { router, requests }, key, field } = this
     const call = requests.begin(options)
-    if (router.isUndiscovered) await requests.heard(router, call)
+    if (router.isUndiscovered) await requests.untilDiscovered(router, call)
     const group = router.topology.groupOfKey(key)
     const place = replicaForKey(context, this.local, key, group)
     const { generation, deletedAt, updates, bytes, known } = await requests.askReplica(
@@ -553,7 +553,7 @@ export async function readHistory (
   options: CallOptions
 ): Promise<{ readonly head: Entry | undefined, readonly buried: number }> {
   const call = requests.begin(options)
-  if (router.isUndiscovered) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.untilDiscovered(router, call)
   const { cache, topology } = router
   const asked = { cache, shape: topology.shape, keys: [key] }
   const [found] = await requests.askReplica(

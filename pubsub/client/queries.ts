@@ -43,7 +43,7 @@ function eachRecord (
   signal: AbortSignal | undefined
 ): AsyncGenerator<FoundRecord, void, undefined> {
   return interruptible(async function* (returned) {
-    const turns = timeSlicerOf(ports)
+    const slicer = timeSlicerOf(ports)
     const ending = new AbortController()
     const stops = [returned, signal].map(each =>
       each && onAbort(each, () => ending.abort(each.reason))
@@ -53,7 +53,7 @@ function eachRecord (
       for await (const page of pagesUntil(ending.signal)) {
         const chunks = chunksOf(page, limits.maxRecordsPerPiece)
         for (const chunk of chunks) {
-          if (chunks.length > 1 && turns.isOver()) await turns.next()
+          if (chunks.length > 1 && slicer.isOver()) await slicer.next()
           yield* untilAborted(chunk, signal)
         }
       }
@@ -61,7 +61,7 @@ function eachRecord (
       if (!returned.aborted) throw error
     } finally {
       for (const stop of stops) stop?.()
-      await turns.giveWay(0) // as Turns.atEnd does for a promise
+      await slicer.giveWay(0) // as Turns.atEnd does for a promise
     }
   })
 }
@@ -232,7 +232,7 @@ export async function readQueryPage (
   parseWhere(where, limits)
   checkPageLimit(limit, limits)
   const call = part?.call ?? requests.begin(bounds)
-  if (router.isUndiscovered) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.untilDiscovered(router, call)
   checkPosition(after, router.topology)
   const held = replica === undefined ? undefined : await replica.groups(call)
   const records: FoundRecord[] = []
@@ -435,7 +435,7 @@ export async function queryWithin (
 ): Promise<QueryResult> {
   const { router, requests, limits, ports } = context
   const call = requests.begin(bounds)
-  if (router.isUndiscovered) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.untilDiscovered(router, call)
   const { topology } = router
   const [records, missed] = [[] as FoundRecord[], [] as number[]]
   const search = async (group: number): Promise<void> => {
@@ -504,10 +504,10 @@ export async function* scanPages (
   most = context.limits.maxScanPage
 ): RecordPages {
   const { router, requests, limits, ports } = context
-  const turns = timeSlicerOf(ports)
+  const slicer = timeSlicerOf(ports)
   // One timeout covers the first page and everything that it needs.
   let first: Call | undefined = requests.begin(bounds)
-  if (router.isUndiscovered) await requests.heard(router, first)
+  if (router.isUndiscovered) await requests.untilDiscovered(router, first)
   const { cache } = router
   const held = node === undefined ? undefined : await new NamedReplica(context, node).groups(first)
   const mostShards = Math.min(limits.maxShardsPerPoll, limits.maxItemsPerRequest)
@@ -535,8 +535,8 @@ export async function* scanPages (
           ? requests.askReplica(router, group, 'scan', request, call)
           : requests.ask(node, 'scan', request, call)
       )
-      if (turns.isOver()) await turns.next() // the local node may have used up the time slice
-      turns.isOver() // starts a new time slice here, not at the next request
+      if (slicer.isOver()) await slicer.next() // the local node may have used up the time slice
+      slicer.isOver() // starts a new time slice here, not at the next request
       if (reply === undefined || reply.isReading === true) continue
       const records = decodeRecords(reply.records, limit, limits)
       const { followed, more, next } = reply

@@ -140,7 +140,7 @@ const IN_KEY_ORDER: ReadonlySet<string> = new Set(['scan', 'find', 'export'])
 export class RequestClient {
   readonly awaited: AwaitedNodes
   readonly #options: RequestClientOptions
-  readonly #turns: TimeSlicer
+  readonly #slicer: TimeSlicer
   /** By call, the nodes that timed out on one of its requests. */
   readonly #silent = new WeakMap<Call, readonly string[]>()
   readonly #sizes: ReplySizes
@@ -150,7 +150,7 @@ export class RequestClient {
     this.#options = options
     this.#sizes = new ReplySizes(options.ports.clock, options.limits)
     this.awaited = new AwaitedNodes(options.ports.clock)
-    this.#turns = timeSlicerOf(options.ports)
+    this.#slicer = timeSlicerOf(options.ports)
   }
 
   /**
@@ -262,10 +262,10 @@ export class RequestClient {
       return chunk()
     }
     if (timeoutMs === 0) {
-      if (this.#turns.isOver()) await this.#turns.next()
+      if (this.#slicer.isOver()) await this.#slicer.next()
       return wantedChunk()
     }
-    return await this.#turns.run(wantedChunk, () => {
+    return await this.#slicer.run(wantedChunk, () => {
       assertWanted()
       if (this.#options.ports.clock.monotonicMs() < deadlineMs) return
       throw new TimeoutError(what, timeoutMs, { changed: 'no' })
@@ -309,7 +309,7 @@ export class RequestClient {
    * example while the cache is being added.
    * @throws ClosedError, AbortedError; UnavailableError if the time runs out
    */
-  async heard (router: Router, call: Call): Promise<void> {
+  async untilDiscovered (router: Router, call: Call): Promise<void> {
     const { ports: { clock, timers } } = this.#options
     for (let round = 1; router.isUndiscovered; round++) {
       this.assertOpen()

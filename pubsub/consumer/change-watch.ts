@@ -46,7 +46,7 @@ export class LostHints {
    * not answer, all shards of its groups are marked, so that polling them finds another replica.
    * @throws the error of the first replica that failed
    */
-  async look (): Promise<void> {
+  async check (): Promise<void> {
     const { context: { router, limits, slots }, replicas, positions, ending } = this.#scope
     const suspects = [...router.topology.allGroups()].filter(group => {
       const isOfOthers = this.#scope.share?.hasSomeOf(group) === false
@@ -139,7 +139,7 @@ export class ChangeWatch implements Watcher {
     if (!positions.isClean || this.#scope.isBeforeSplit) this.#onChange()
   }
 
-  look (view: number): void {
+  check (view: number): void {
     const { positions, replicas } = this.#scope
     const moves = positions.moves + replicas.moves
     if (view === this.#view && moves === this.#moves && this.#lostHints.isSettled) return
@@ -151,8 +151,8 @@ export class ChangeWatch implements Watcher {
   async #check (): Promise<void> {
     const { context: { router }, positions, unheld, report, ending } = this.#scope
     try {
-      unheld.look()
-      await this.#lostHints.look()
+      unheld.check()
+      await this.#lostHints.check()
     } catch (error) {
       if (!ending.aborted) report.retrying(error, [])
     }

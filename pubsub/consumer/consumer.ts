@@ -273,7 +273,7 @@ class Consumer implements LiveConsumer {
   #join (options: CheckedMember): GroupMember {
     return new GroupMember(this.#scope, options, {
       onChange: () => this.#wake.now(),
-      settlerOfResets: () => this.#resets.settlerOf(this.#resets.tell([])),
+      settlerOfResets: () => this.#resets.settlerOf(this.#resets.report([])),
       hasPendingReset: shard => this.#pendingResets.has(shard),
       unfencedCommits: context => commitsOf(context, this.#scope.consumerGroup, {}),
       onGained: shards => this.#search.begin(shards),
@@ -468,7 +468,7 @@ class Consumer implements LiveConsumer {
     const tokenOf = this.#tokens()
     for (const change of changes as readonly Mutable<Change>[]) change.token = tokenOf(change.shard)
     const cursors = this.#reader.uncommittedNow()
-    const deliveredResets = this.#resets.tell(resets)
+    const deliveredResets = this.#resets.report(resets)
     const delivered = report.countDelivered(changes.length)
     context.meters?.delivered(this.#scope.consumerGroup, changes)
     const [member, ofMember] = [this.#member, this.#member?.batch(before)]
@@ -491,7 +491,7 @@ class Consumer implements LiveConsumer {
       get resets () {
         return notice?.read() ?? resets
       },
-      ...this.#caughtUp.tell(),
+      ...this.#caughtUp.report(),
       get cursor () {
         return texts.whole
       },

@@ -571,8 +571,8 @@ export class HandlerLoop implements Handling {
     const { change, terms } = job
     const letter = job.letter && settles(change, job.letter) ? job.letter : undefined
     const { context: { ports, onEvent, router }, consuming: { group }, ...parts } = this.#parts
-    const turns = timeSlicerOf(ports)
-    if (turns.isOver()) await turns.next()
+    const slicer = timeSlicerOf(ports)
+    if (slicer.isOver()) await slicer.next()
     if (!this.#work.isRunning) return 'put-off'
     if (!this.#keepsOrAbandons(change.shard, terms)) {
       this.#outages.forget(change.key)

@@ -98,7 +98,7 @@ export class DeliveredResets {
    * Records the resets of a batch.
    * @returns all resets that the program will have applied when it commits that batch
    */
-  tell (shards: readonly number[]): Starts {
+  report (shards: readonly number[]): Starts {
     for (const shard of shards) {
       this.#delivered.set(shard, this.#scope.positions.generation(shard))
       this.#sent.delete(shard)
@@ -244,7 +244,7 @@ export async function watchGenerations (
   commits: Pick<Commits, 'read'>
 ): Promise<void> {
   const { context: { router, requests, ports, pace, limits }, positions, replicas, ending } = scope
-  const [pauses, turns] = [new Wake(ports.timers), timeSlicerOf(ports)]
+  const [pauses, slicer] = [new Wake(ports.timers), timeSlicerOf(ports)]
   /** By placement group: the replica and its count at the last comparison of cursors. */
   const compared = new Map<number, string>()
   const check = async (replica: string, groups: readonly number[]): Promise<void> => {
@@ -254,7 +254,7 @@ export async function watchGenerations (
     const changed = groups.filter(group => compared.get(group) !== count)
     const { cursors, left } = await commits.read(changed)
     for (const [shard, bytes] of cursors) {
-      if (turns.isOverSampled()) await turns.next()
+      if (slicer.isOverSampled()) await slicer.next()
       if (!positions.topology.includes(shard)) return // check again after the split
       const { generation } = decodeCursor(bytes, shard, limits)
       const isLater = generation > Math.max(0, positions.generation(shard))
@@ -303,7 +303,7 @@ export async function withMissedDeletes (
   signal: AbortSignal
 ): Promise<readonly Change[]> {
   const { router: { topology }, limits, ports } = context
-  const [shards, turns] = [new Set(batch.resets), timeSlicerOf(ports)]
+  const [shards, slicer] = [new Set(batch.resets), timeSlicerOf(ports)]
   const met = new Set(batch.changes.map(({ key }) => key))
   const tokenOf = tokensOfBatch.get(batch) as TokenOf
   const gone: Change[] = []
@@ -328,7 +328,7 @@ export async function withMissedDeletes (
     if (typeof key !== 'string') {
       throw new TypeError(`knownKeys must return keys as strings, got ${describe(key)}`)
     }
-    if (turns.isOver()) await turns.next()
+    if (slicer.isOver()) await slicer.next()
     if (shards.has(topology.shardOf(key)) && !met.has(key)) unsure.add(key)
     if (unsure.size >= limits.maxKeysPerRead) await lookUp()
   }

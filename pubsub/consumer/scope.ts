@@ -90,7 +90,7 @@ class BehindShards {
   }
 
   /** Reports the shards in which all replicas are behind, once for each shard. */
-  tell (): void {
+  report (): void {
     const { router, ports } = this.#context
     const shards: number[] = []
     let sinceMs = Infinity
@@ -157,7 +157,7 @@ export class ConsumerReport {
   #committed = 0
   #committedMs: number | undefined
   /** For each error code: when it was last reported, and how often it has occurred since. */
-  readonly #retries = new LazyMap<string, { toldMs: number, unreported: number }>()
+  readonly #retries = new LazyMap<string, { reportedMs: number, unreported: number }>()
   #error: { readonly code: string, readonly message: string, readonly atMs: number } | undefined
 
   constructor ({ router, ports, limits, onEvent }: ConsumerContext, consumerGroup: string) {
@@ -216,10 +216,10 @@ export class ConsumerReport {
     this.#recordError(error)
     const code = codeOf(error)
     const nowMs = this.#clock.monotonicMs()
-    const retries = this.#retries.get(code) ?? { toldMs: -Infinity, unreported: 0 }
+    const retries = this.#retries.get(code) ?? { reportedMs: -Infinity, unreported: 0 }
     this.#retries.set(code, retries)
     retries.unreported++
-    if (nowMs - retries.toldMs < intervals.tallyMs) return
+    if (nowMs - retries.reportedMs < intervals.tallyMs) return
     this.#report({
       type: 'consumer-retrying',
       code,
@@ -227,7 +227,7 @@ export class ConsumerReport {
       ...this.#list(shards),
       error
     })
-    retries.toldMs = nowMs
+    retries.reportedMs = nowMs
     retries.unreported = 0
   }
 
@@ -402,7 +402,7 @@ class UnheldGroups {
   }
 
   /** Reports what has changed since the last check. */
-  look (): void {
+  check (): void {
     const unheld = this.#router.groupsWithoutHolder()
     const fresh = unheld.filter(group => !this.#reported.has(group))
     const wasUnheld = this.#reported.size > 0

@@ -52,7 +52,7 @@ interface SentPoll extends Pick<RequestBody<'poll'>, 'limit'> {
 }
 
 /** Dirty shards that share a replica, the longest waiting first. */
-type DueShards = [holder: string | undefined, shards: number[]]
+type DueShards = [replica: string | undefined, shards: number[]]
 
 type PollOptions = Pick<CheckedOptions, 'filter' | 'batchBytes' | 'prefetch' | 'prefetchesHere'>
 
@@ -250,7 +250,7 @@ export class CaughtUp {
   }
 
   /** Returns the fields for a batch, and marks the shards as reported. */
-  tell (): { readonly caughtUp: number[], readonly isCaughtUp: boolean } {
+  report (): { readonly caughtUp: number[], readonly isCaughtUp: boolean } {
     return { caughtUp: drained(this.#unreported), isCaughtUp: this.#wasCaughtUp = this.#isCaughtUp }
   }
 
@@ -485,7 +485,7 @@ export class ShardReader {
     }
     for (const page of pages) if (page.behind) this.#avoidOnceAnswered(replica, page.shard)
     if (behindShards.size === 0) this.#answered.clear()
-    behindShards.tell()
+    behindShards.report()
     this.#startOver(reset)
     report.reset(reset, 'floor')
   }

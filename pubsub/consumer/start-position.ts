@@ -346,10 +346,10 @@ export class CursorSearch {
     const { context: { ports, router: { topology } }, positions, unheld, share, ending } =
       this.#scope
     const { commits, beginning, reader, onChange } = this.#parts
-    const turns = timeSlicerOf(ports)
+    const slicer = timeSlicerOf(ports)
     // If the shards were split or merged meanwhile, the cursors are fetched again.
     const isOutdated = (): boolean => this.#scope.isBeforeSplit || positions.topology !== topology
-    unheld.look()
+    unheld.check()
     const [asked, then] = [[...positions.unknownGroups], share?.held]
     // A shard that the member lost and regained meanwhile may have a later cursor.
     const isAwaited = (shard: number): boolean =>
@@ -361,7 +361,7 @@ export class CursorSearch {
     const begun = await beginning.settle(answered, found.cursors, isAwaited)
     const committed = new Map(found.cursors)
     for (const [shard, cursor] of begun.cursors) {
-      if (turns.isOverSampled()) await turns.next()
+      if (slicer.isOverSampled()) await slicer.next()
       if (!isAwaited(shard) || isOutdated()) continue
       if (reader.resume(shard, cursor) && committed.get(shard) === cursor) this.#committedShards++
     }

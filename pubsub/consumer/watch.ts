@@ -180,8 +180,8 @@ export class NearCache<R = Fields> {
     const { ports, limits, router } = this.#context
     checkKey(key, limits)
     checkCallOptions(options, 'get')
-    const turns = timeSlicerOf(ports)
-    if (turns.isOverSampled()) await turns.next() // a loop of hits would starve the watch
+    const slicer = timeSlicerOf(ports)
+    if (slicer.isOverSampled()) await slicer.next() // a loop of hits would starve the watch
     if (this.#closing.aborted) await this.close()
     if (this.#end !== undefined) throw this.#end.error
     const [cached, askedMs] = [this.#cached.get(key), elapsedWithSuspendMs(ports.clock)]

@@ -3,12 +3,12 @@
  * happens when a heartbeat arrives, and the heartbeats show a new coordinator what the previous one
  * had decided.
  *
- *   the group   gathering --all members have reported their slices, or timeout--> assigning
+ *   the group   lingering --all members have reported their slices, or timeout--> assigning
  *                   ^------------------ no heartbeat for a while ------------------'
  *   a slice     free --> granted --its target changes--> revoked --released, or late--> free
  *
  * - A slice is granted to one incarnation at a time, each time under a greater term.
- * - Nothing is granted or revoked while gathering.
+ * - Nothing is granted or revoked while the group lingers.
  * - A member that keeps sending heartbeats keeps a revoked slice for its `handOverMs`.
  *
  * Terms jump to the wall clock when a node takes over, and increase in small steps from there. In a
@@ -150,7 +150,7 @@ interface Grant {
   fencedMs?: number
 }
 
-interface Gathering {
+interface Linger {
   readonly sinceMs: number
   /** By this time, any member that this node does not know yet will have found it. */
   readonly quietMs: number
@@ -179,7 +179,7 @@ export class Coordinator {
   #isBalanced = false
   #term = 0
   #lastHeartbeatMs = -Infinity
-  #gathering: Gathering | undefined
+  #linger: Linger | undefined
 
   constructor (
     private readonly topology: Topology,
@@ -220,18 +220,18 @@ export class Coordinator {
     if (isReplaced(heartbeat, this.#members.get(heartbeat.name), sentMs)) this.#end(heartbeat.life)
     if (this.#ended.has(heartbeat.life)) return this.#answerReplaced(heartbeat, sentMs)
     if (nowMs - this.#lastHeartbeatMs > coordinatorTimeoutMs(heartbeat)) {
-      this.#gather(heartbeat, nowMs)
+      this.#beginLinger(heartbeat, nowMs)
     }
     this.#lastHeartbeatMs = nowMs
     const { name, life, sequence } = heartbeat
     const known = this.#members.get(name)?.beat
     if (known?.life !== life || known.sequence < sequence) this.#recordHeartbeat(heartbeat, sentMs)
-    const isGathering = this.#isGathering(heartbeat, nowMs)
-    if (!isGathering) this.#assign(nowMs)
+    const isLingering = this.#isLingering(heartbeat, nowMs)
+    if (!isLingering) this.#assign(nowMs)
     const slices = [...this.#grants]
       .filter(([, grant]) => grant.life === life && grant.revokedMs === undefined)
       .map(([slice, { term }]): SliceTerm => [slice, term])
-    if (isGathering) {
+    if (isLingering) {
       const held = new Map(heartbeat.holds) // other grants predate a change of coordinator
       const kept = slices.filter(([slice, term]) => held.get(slice) === term)
       return { slices: kept, members: heartbeat.members, state: 'moving' }
@@ -263,16 +263,16 @@ export class Coordinator {
   }
 
   /**
-   * Starts gathering. No heartbeat has arrived for a while, so another node may have been the
+   * Starts to linger. No heartbeat has arrived for a while, so another node may have been the
    * coordinator.
    */
-  #gather (heartbeat: MemberHeartbeat, nowMs: number): void {
+  #beginLinger (heartbeat: MemberHeartbeat, nowMs: number): void {
     const firstSinceMs = this.node.firstSinceMs()
     const hasLostMembers = [...this.#members.values()].some(member => !member.beat.isLast)
     // Members leave a silent coordinator after their timeout, and one that is out of view at once.
     const arriveMs = Math.min(firstSinceMs, nowMs + coordinatorTimeoutMs(heartbeat))
     const quietMs = Math.max(arriveMs, hasLostMembers ? nowMs : -Infinity) + heartbeat.heartbeatMs
-    this.#gathering = { sinceMs: nowMs, quietMs, expected: 0, heard: new Set() }
+    this.#linger = { sinceMs: nowMs, quietMs, expected: 0, heard: new Set() }
     if (firstSinceMs >= this.#lastHeartbeatMs) {
       this.#term = Math.max(this.#term, Math.floor(this.clock.wallMs()) * VERSION_UNITS_PER_MS)
     }
@@ -304,14 +304,14 @@ export class Coordinator {
 
   #noteClaims (heartbeat: MemberHeartbeat, sentMs: number): void {
     const { name, life, holds, fenced } = heartbeat
-    const isGathering = this.#gathering !== undefined
+    const isLingering = this.#linger !== undefined
     for (const [slice, term] of holds) {
       const isLatest = term > (this.#grants.get(slice)?.term ?? 0)
       if (!isLatest || !this.topology.includesSlice(slice)) continue
       this.#term = Math.max(this.#term, term)
       this.#grants.set(slice, { life, term })
-      if (isGathering) this.#targets.set(slice, name)
-      this.#isBalanced &&= !isGathering
+      if (isLingering) this.#targets.set(slice, name)
+      this.#isBalanced &&= !isLingering
     }
     const [held, refused] = [new Map(holds), new Map(fenced)]
     for (const [slice, grant] of this.#grants) {
@@ -327,18 +327,18 @@ export class Coordinator {
     }
   }
 
-  #isGathering (heartbeat: MemberHeartbeat, nowMs: number): boolean {
-    const gathering = this.#gathering
-    if (gathering === undefined) return false
-    const expected = gathering.expected = Math.max(gathering.expected, heartbeat.members)
-    if (heartbeat.members > 0) gathering.heard.add(heartbeat.name)
-    const heard = [...gathering.heard].filter(name => this.#members.has(name)).length
+  #isLingering (heartbeat: MemberHeartbeat, nowMs: number): boolean {
+    const linger = this.#linger
+    if (linger === undefined) return false
+    const expected = linger.expected = Math.max(linger.expected, heartbeat.members)
+    if (heartbeat.members > 0) linger.heard.add(heartbeat.name)
+    const heard = [...linger.heard].filter(name => this.#members.has(name)).length
     const timeoutAtMs = expected === 0
       ? -Infinity
-      : gathering.sinceMs + coordinatorTimeoutMs(heartbeat)
+      : linger.sinceMs + coordinatorTimeoutMs(heartbeat)
     const isComplete = expected > 0 && heard >= expected
-    if (!isComplete && nowMs < Math.max(gathering.quietMs, timeoutAtMs)) return true
-    this.#gathering = undefined
+    if (!isComplete && nowMs < Math.max(linger.quietMs, timeoutAtMs)) return true
+    this.#linger = undefined
     return false
   }
 
@@ -441,7 +441,7 @@ export class CoordinatedGroups {
   readonly beganMs: number
   readonly #coordinators = new Map<string, Coordinator>()
   /** By consumer group: the earliest start time that a member has recently requested. */
-  readonly #startTimes = new Map<string, { readonly since: number, readonly toldMs: number }>()
+  readonly #startTimes = new Map<string, { readonly since: number, readonly reportedMs: number }>()
 
   constructor (
     private readonly topology: Topology,
@@ -497,14 +497,14 @@ export class CoordinatedGroups {
   beginning (consumerGroup: string, since: number | null): number {
     this.#checkName(consumerGroup)
     const [all, nowMs] = [this.#startTimes, this.clock.monotonicMs()]
-    for (const [name, { toldMs }] of all) {
-      const isOld = nowMs - toldMs > intervals.sharedBeginningMs
+    for (const [name, { reportedMs }] of all) {
+      const isOld = nowMs - reportedMs > intervals.sharedBeginningMs
       if (!isOld && all.size < this.limits.maxConsumerGroups) break
       all.delete(name)
     }
     const earliest = since === null ? 0 : Math.min(all.get(consumerGroup)?.since ?? since, since)
     all.delete(consumerGroup)
-    if (since !== null) all.set(consumerGroup, { since: earliest, toldMs: nowMs })
+    if (since !== null) all.set(consumerGroup, { since: earliest, reportedMs: nowMs })
     return earliest
   }
 

@@ -102,7 +102,7 @@ export class FlushSchedule {
    * Like `now`, but a long flush yields between time slices, for up to intervals.maxSpreadFlushMs.
    * @returns undefined if one time slice was enough
    */
-  inTurns (): Promise<void> | undefined {
+  inSlices (): Promise<void> | undefined {
     return this.#runPart() ? undefined : this.#runRest()
   }
 

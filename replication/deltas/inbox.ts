@@ -113,7 +113,7 @@ interface PeerPosition {
    * Set while batches wait for cold shards. It resolves once the position reflects the last of
    * them.
    */
-  judged?: Promise<void> | undefined
+  applied?: Promise<void> | undefined
 }
 
 /** Is notified of deltas that would leave a gap in a shard's log. */
@@ -233,21 +233,21 @@ export class Inbox {
         if (isMember(shard)) shards.cursors.merge(shard, consumerGroup, cursor)
       }
     })
-    if (position.judged === undefined && joined === undefined && !results.some(isThenable)) {
+    if (position.applied === undefined && joined === undefined && !results.some(isThenable)) {
       return this.#applyOutcomes(node, group, batch, deltas, results as Outcomes)
     }
     // Keep the order, or the next batch would seem to follow a gap. Repair restores cursors that
     // are lost here.
     const all = Promise.all(results.map(result => Promise.resolve(result)))
-    const judged: Promise<void> = Promise.allSettled([all, joined, position.judged]).then(
+    const applied: Promise<void> = Promise.allSettled([all, joined, position.applied]).then(
       async () => {
         const outcomes = await all
-        if (position.judged === judged) position.judged = undefined
+        if (position.applied === applied) position.applied = undefined
         const isKept = this.#peers.get(node)?.get(incarnation)?.get(group) === position
         if (isKept) this.#applyOutcomes(node, group, batch, deltas, outcomes)
       }
     )
-    return position.judged = judged
+    return position.applied = applied
   }
 
   /** Advances the position over a fully merged batch, or buffers the unmerged rest of the batch. */
@@ -280,8 +280,8 @@ export class Inbox {
    * Returns a promise while batches of the group wait for cold shards, and so are not missing. It
    * never rejects.
    */
-  judged (node: string, incarnation: number, group: number): Promise<void> | undefined {
-    return this.#position(node, incarnation, group).judged
+  applied (node: string, incarnation: number, group: number): Promise<void> | undefined {
+    return this.#position(node, incarnation, group).applied
   }
 
   /** Whether the first missing batch of a group is buffered, ready for mergeBuffered. */

@@ -226,7 +226,7 @@ export class WriterCompactor {
   /** Never rejects: what fails is reported, and the next round tries again. */
   async #run (): Promise<void> {
     const { topology, limits, ports } = this.#context
-    const turns = timeSlicerOf(ports)
+    const slicer = timeSlicerOf(ports)
     for (const group of this.#rotated([...this.#parts.held.all])) {
       if (!this.#isInCharge(group) || !this.#parts.shards.cursors.isRead(group)) continue
       const long = topology.shardsOf(group).filter(shard => this.#mayBeLong(shard))
@@ -248,7 +248,7 @@ export class WriterCompactor {
           if (this.#isInCharge(group)) await shorten(true)
         }
       }
-      if (turns.isOver()) await turns.next()
+      if (slicer.isOver()) await slicer.next()
     }
   }
 

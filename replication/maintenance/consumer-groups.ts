@@ -102,9 +102,9 @@ export class IdleGroups {
   async #sweep (group: number, expired: Map<string, number>): Promise<void> {
     const { timing, ports } = this.#context
     const uses = this.#parts.cursors.usesOf(group)
-    const turns = timeSlicerOf(ports)
+    const slicer = timeSlicerOf(ports)
     for (const consumerGroup of [...uses.keys()]) {
-      if (turns.isOver()) await turns.next()
+      if (slicer.isOver()) await slicer.next()
       if (!this.#decides(group)) return
       const usedAt = uses.get(consumerGroup)?.usedAt ?? Infinity
       if (usedAt === 0) this.#stampUse(group, consumerGroup)

@@ -137,17 +137,17 @@ async function verifiedBuckets (
 ) {
   const { limits, pace } = context
   const byBucket = new Map<number, Entry[]>(answer.entries.map(([bucket]) => [bucket, []]))
-  const tally = new ShardChecksums(
+  const checksums = new ShardChecksums(
     terms,
     limits,
     (entry, bucket) => byBucket.get(bucket)?.push(entry)
   )
   const steps = eachInSteps(answer.entries.flatMap(([, some]) => some), limits, sent => {
     const entry = decodeEntry(sent[2], { of: sent[0], clock: sent[1] }, limits)
-    if (entry !== null) tally.take(entry)
+    if (entry !== null) checksums.take(entry)
   })
   await runInSlices(steps, context, pace)
-  const [came, moved] = [tally.sums, movedBuckets([answer], terms.buckets)]
+  const [came, moved] = [checksums.sums, movedBuckets([answer], terms.buckets)]
   const [buckets, theirs] = [new Set<number>(), new Map<string, Entry[]>()]
   for (const [bucket, entries] of byBucket) {
     if (came === null || !sums.has(bucket) || moved.has(bucket)) continue

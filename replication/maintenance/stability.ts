@@ -30,7 +30,7 @@ export interface OtherRegions {
   readonly leads: boolean
   /** Their incarnations that may write again. */
   readonly lives: readonly number[]
-  readonly spared: Pick<TombstonePins, 'look'>
+  readonly pins: Pick<TombstonePins, 'isPinned'>
   /** Lowers these vectors to what every other region has seen. It never rejects. */
   seenByAll(
     group: number,
@@ -263,15 +263,15 @@ export class TombstonePins {
   }
 
   /** Call it once per round of the collector. @returns whether the shard is pinned in this round */
-  look (shard: number): boolean {
+  isPinned (shard: number): boolean {
     const { ports, timing } = this.#context
     const [served, nowMs] = [this.#served.get(shard), ports.clock.monotonicMs()]
     if (served === undefined) return false
     served.sinceMs ??= nowMs
-    const isSpared = nowMs - served.askedMs <= regionAnswerMs(timing) &&
+    const isPinned = nowMs - served.askedMs <= regionAnswerMs(timing) &&
       nowMs - served.sinceMs < intervals.maxSparedMs
-    if (!isSpared) this.#served.delete(shard)
-    return isSpared
+    if (!isPinned) this.#served.delete(shard)
+    return isPinned
   }
 }
 

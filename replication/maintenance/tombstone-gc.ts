@@ -76,7 +76,7 @@ export class TombstoneCollector {
   async #collect (group: number): Promise<void> {
     const { topology, ports, timing, limits, membership } = this.#context
     const { held, shards, regions } = this.#parts
-    const turns = timeSlicerOf(ports)
+    const slicer = timeSlicerOf(ports)
     if (held.phase(group) !== 'ready' || !shards.cursors.isRead(group)) return
     const isWanted = (): boolean => !this.#rounds.isClosed && held.phase(group) === 'ready'
     this.#stability.abandonedIn(group) // the first of its two checks must not wait for a tombstone
@@ -85,13 +85,13 @@ export class TombstoneCollector {
     const retention = this.#retention(nowMs)
     for (const some of chunksOf(topology.shardsOf(group), limits.maxShardsPerCollection)) {
       if (this.#rounds.isClosed) return
-      await turns.next() // other work goes first
+      await slicer.next() // other work goes first
       const page: number[] = []
       // Searching for tombstones scans the records of a shard, and so does purging them.
       for (const shard of some) {
         const scan = this.#hasWork(shard, before)
         const hasWork = await runInSlices(scan, this.#context, { isWanted }) === true
-        if (regions?.spared.look(shard) !== true && hasWork) page.push(shard)
+        if (regions?.pins.isPinned(shard) !== true && hasWork) page.push(shard)
         await this.#tidyArchive(shard, retention, !hasWork, isWanted)
       }
       if (this.#rounds.isClosed || page.length === 0) continue

@@ -165,7 +165,7 @@ export interface RateLimitStats {
 }
 
 class RateLimitedRequests {
-  readonly figures: RateLimitStats = { waitedMs: 0, urgentBytes: 0 }
+  readonly stats: RateLimitStats = { waitedMs: 0, urgentBytes: 0 }
   /**
    * Whether all requests of the cache should bypass the limits now
    * (replication/repair/repair-scheduler.ts).
@@ -221,7 +221,7 @@ class RateLimitedRequests {
         return isUrgent || this.isUrgent() ? 'urgent' : 'waits'
       }
     })
-    this.figures.waitedMs += clock.monotonicMs() - fromMs
+    this.stats.waitedMs += clock.monotonicMs() - fromMs
     if (turn === 'ended') {
       throw new UnavailableError(
         this.#closed ? 'this node is closing' : `${peer.id} has left the cluster`
@@ -233,7 +233,7 @@ class RateLimitedRequests {
       throw error
     })
     const { length } = encodeCbor(answer)
-    if (turn === 'urgent') this.figures.urgentBytes += length
+    if (turn === 'urgent') this.stats.urgentBytes += length
     else turn(length)
     return answer
   }
@@ -247,7 +247,7 @@ class RateLimitedRequests {
 
   close (): void {
     this.#closed = true
-    this.#rates.look()
+    this.#rates.release()
   }
 }
 
@@ -434,13 +434,13 @@ export class Coverage {
   /** Covers all that the group has at the time of the call, and possibly some later changes. */
   async contentOf (group: number): Promise<GroupContent> {
     const { topology, ports } = this.#context
-    const [turns, { history }] = [timeSlicerOf(ports), topology]
+    const [slicer, { history }] = [timeSlicerOf(ports), topology]
     const shards = this.#shards
     const vectors: Array<GroupContent['vectors'][number]> = []
     const cursors: Array<GroupContent['cursors'][number]> = []
     if (!shards.cursors.isRead(group)) await shards.withCursors([group], () => {})
     for (const shard of topology.shardsOf(group)) {
-      if (turns.isOverSampled()) await turns.next() // a shard may have hundreds of cursors
+      if (slicer.isOverSampled()) await slicer.next() // a shard may have hundreds of cursors
       const committed = shards.cursors.of([shard])
       if (committed.length === 0 && !hasEntries(shards.at(shard))) continue
       vectors.push([shard, encodeStateVector(shards.known(shard))])

@@ -322,13 +322,13 @@ export class PeerServer {
     { from, shards, cursors }: Extract<PeerRequest, { op: 'covers' }>
   ): Promise<PeerAnswer<'covers'>> {
     const committed = this.#parts.shards.cursors
-    const turns = timeSlicerOf(this.#context.ports)
+    const slicer = timeSlicerOf(this.#context.ports)
     const lacking = new Set(
       shards.filter(([shard, sv]) => !this.#covers(shard, sv)).map(([shard]) => shard)
     )
     this.#recordOffered(from, [...lacking])
     for (const [shard, consumerGroup, cursor] of cursors) {
-      if (turns.isOverSampled()) await turns.next()
+      if (slicer.isOverSampled()) await slicer.next()
       if (!committed.covers(shard, consumerGroup, cursor)) lacking.add(shard)
     }
     return { lacking: [...lacking] }

@@ -113,12 +113,12 @@ export class RepairRateLimiter {
       const { id } = request.peer
       this.#waiting.set(id, [...this.#waiting.get(id) ?? [], { ...request, go }])
       this.#waiters++
-      this.look()
+      this.release()
     })
   }
 
   /** Releases the requests that may go now. Call it when the state of a request has changed. */
-  look (): void {
+  release (): void {
     const { clock, timers } = this.#context.ports
     const nowMs = clock.monotonicMs()
     for (const [name, { paidAtMs }] of this.#buckets) {
@@ -141,7 +141,9 @@ export class RepairRateLimiter {
       }
     }
     this.#timer?.cancel()
-    if (this.#waiters > 0) this.#timer = timers.after(Math.ceil(nextMs - nowMs), () => this.look())
+    if (this.#waiters > 0) {
+      this.#timer = timers.after(Math.ceil(nextMs - nowMs), () => this.release())
+    }
   }
 
   #keepsWaiting ({ state, go }: RateWaiter): boolean {
@@ -154,7 +156,7 @@ export class RepairRateLimiter {
     this.#charge(peer, bookedBytes, nowMs)
     return bytes => {
       this.#charge(peer, bytes - bookedBytes, this.#context.ports.clock.monotonicMs())
-      if (this.#waiters > 0) this.look()
+      if (this.#waiters > 0) this.release()
     }
   }
 

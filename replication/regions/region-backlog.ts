@@ -35,7 +35,7 @@ export const NO_DIGEST = -1
 
 export interface FollowedGroup {
   readonly group: number
-  readonly life: number
+  readonly incarnation: number
   cursor: number | null
   /** By shard, its digest at the source. The longest waiting come first. */
   readonly dirty: Map<number, number>
@@ -65,14 +65,14 @@ export class RegionBacklog {
   }
 
   /** Follows the placement groups that this node forwards now, each at its source. */
-  look (): void {
+  check (): void {
     const { election, sources } = this.#parts
     const groups = new Set(election.groups)
     for (const group of this.#followed.keys()) if (!groups.has(group)) this.#followed.delete(group)
     for (const group of groups) {
-      const [life, last] = [sources.of(group)?.life, this.#followed.get(group)]
-      if (life === undefined || last?.life === life) continue
-      this.#followed.set(group, { group, life, cursor: null, dirty: new Map() })
+      const [incarnation, last] = [sources.of(group)?.incarnation, this.#followed.get(group)]
+      if (incarnation === undefined || last?.incarnation === incarnation) continue
+      this.#followed.set(group, { group, incarnation, cursor: null, dirty: new Map() })
     }
   }
 
@@ -85,9 +85,9 @@ export class RegionBacklog {
     return cursor === null || cursor < (this.#parts.sources.of(group)?.number ?? 0)
   }
 
-  offered ({ life, number, changes, bits }: ReceivedOffer): void {
-    const named = this.followed.filter(({ group, life: its }) =>
-      its === life && ((bits[group >> 3] ?? 0) >> (group & 7) & 1) === 1
+  offered ({ incarnation, number, changes, bits }: ReceivedOffer): void {
+    const named = this.followed.filter(({ group, incarnation: its }) =>
+      its === incarnation && ((bits[group >> 3] ?? 0) >> (group & 7) & 1) === 1
     )
     this.#note(named, changes)
     for (const followed of named) if (followed.cursor === number - 1) followed.cursor = number
@@ -146,7 +146,7 @@ export class RegionBacklog {
 const SILENT_HEARTBEATS = 3
 
 export interface RegionSource {
-  readonly life: number
+  readonly incarnation: number
   /** The number of its latest offer. */
   readonly number: number
   readonly bits: Uint8Array
@@ -174,9 +174,9 @@ export class RegionSources {
   }
 
   /** Handles an offer. @returns null if it is refused. @throws EnvelopeError */
-  hear (value: unknown): ReceivedOffer | null {
+  receive (value: unknown): ReceivedOffer | null {
     const { topology: { shape, history }, limits, ports } = this.#context
-    const [life, number, theirs, nowMs, heartbeatMs, bits, changes] = decodeOrRefuse(
+    const [incarnation, number, theirs, nowMs, heartbeatMs, bits, changes] = decodeOrRefuse(
       'a change notification',
       () => v.parse(RegionOffer, value)
     )
@@ -187,15 +187,15 @@ export class RegionSources {
       : this.#refusalOfShape(shape, theirs)
     if (detail !== undefined) {
       this.#refused = { detail, untilMs: silentAtMs }
-      this.#byIncarnation.delete(life)
+      this.#byIncarnation.delete(incarnation)
       return null
     }
     const own = bits.slice(0, Math.ceil(shape.groups / 8))
-    const source = { life, number, silentAtMs, history, bits: own }
+    const source = { incarnation, number, silentAtMs, history, bits: own }
     const offer = { ...source, changes: decodeChangedShards(changes, limits) }
-    const known = this.#byIncarnation.get(life)
+    const known = this.#byIncarnation.get(incarnation)
     if (known === undefined && this.#byIncarnation.size >= limits.maxMembers) return null
-    if (known === undefined || known.number < number) this.#byIncarnation.set(life, source)
+    if (known === undefined || known.number < number) this.#byIncarnation.set(incarnation, source)
     return offer
   }
 
@@ -256,7 +256,7 @@ export class RegionSources {
     if (offers(last)) return last
     for (const source of this.#byIncarnation.values()) {
       if (!offers(source)) continue
-      this.#incarnationOfGroup.set(group, source.life)
+      this.#incarnationOfGroup.set(group, source.incarnation)
       return source
     }
     return undefined
@@ -267,10 +267,10 @@ export class RegionSources {
   }
 
   /** Forgets the nodes that have fallen silent. */
-  look (): RegionLinkState {
+  check (): RegionLinkState {
     const nowMs = this.#context.ports.clock.monotonicMs()
-    for (const { life, silentAtMs } of this.#byIncarnation.values()) {
-      if (silentAtMs <= nowMs) this.#byIncarnation.delete(life)
+    for (const { incarnation, silentAtMs } of this.#byIncarnation.values()) {
+      if (silentAtMs <= nowMs) this.#byIncarnation.delete(incarnation)
     }
     if (this.#refused !== undefined && this.#refused.untilMs > nowMs) {
       return { state: 'refused', detail: this.#refused.detail }

@@ -320,7 +320,7 @@ function isUnanswered (error: unknown): boolean {
 const NODE_BACKOFF_HEARTBEATS = 4
 
 export interface ForwarderParts extends RegionDiffsParts {
-  readonly spared: Pick<TombstonePins, 'askedFor'>
+  readonly pins: Pick<TombstonePins, 'askedFor'>
   /** Called when leases have ended. */
   readonly onDone: () => void
 }
@@ -347,13 +347,13 @@ export class RegionForwarder {
     this.#diffs = new RegionDiffs(context, parts, {
       onAsking: wanted => {
         this.#lease(wanted, 'blocks')
-        parts.spared.askedFor(wanted.shard)
+        parts.pins.askedFor(wanted.shard)
       },
       onFailed: error => this.#report(error)
     })
   }
 
-  get figures (): { readonly waitingShards: number, readonly failingShards: number } {
+  get stats (): { readonly waitingShards: number, readonly failingShards: number } {
     const dirty = this.#parts.backlog.followed.flatMap(({ dirty: its }) => [...its.keys()])
     const asked = [...this.#asking.values(), ...this.#askingForLarge.values()]
     return {
@@ -372,11 +372,12 @@ export class RegionForwarder {
     }
     const open = backlog.followed.filter(followed =>
       (followed.dirty.size > 0 || backlog.isBehind(followed)) &&
-      !(this.#asking.has(followed.life) && this.#diffs.large.size === 0) &&
-      !this.#nodeBackoff.isInBackoff(followed.life) &&
-      sources.of(followed.group)?.life === followed.life && backlog.isCurrent(followed)
+      !(this.#asking.has(followed.incarnation) && this.#diffs.large.size === 0) &&
+      !this.#nodeBackoff.isInBackoff(followed.incarnation) &&
+      sources.of(followed.group)?.incarnation === followed.incarnation &&
+      backlog.isCurrent(followed)
     )
-    for (const [incarnation, groups] of groupedBy(open, followed => followed.life)) {
+    for (const [incarnation, groups] of groupedBy(open, followed => followed.incarnation)) {
       if (!this.#asking.has(incarnation)) this.#askForMany(incarnation, groups)
       if (!this.#askingForLarge.has(incarnation)) this.#askForLarge(incarnation, groups)
     }
@@ -475,7 +476,7 @@ export class RegionForwarder {
 
   #lease (by: WantedShard, op: keyof ForwarderParts['claims']): void {
     const { ports, timing } = this.#context
-    if (this.#nodeBackoff.hasFailed(by.followed.life)) return
+    if (this.#nodeBackoff.hasFailed(by.followed.incarnation)) return
     const untilMs = ports.clock.monotonicMs() + timing.requestTimeoutMs
     this.#parts.claims[op].set(by.shard, { by, untilMs })
   }
@@ -533,9 +534,9 @@ export class RegionDiffApplier {
     const { shard } = arrival
     const { ports, limits } = this.context
     const { shards } = this.parts
-    const turns = timeSlicerOf(ports)
-    const whole = () => shards.during(shard, () => turns.runWithPriority(work))
-    await turns.runWithPriority((): Promise<void> | void => {
+    const slicer = timeSlicerOf(ports)
+    const whole = () => shards.during(shard, () => slicer.runWithPriority(work))
+    await slicer.runWithPriority((): Promise<void> | void => {
       if (shards.isInSplit(shard)) return whole()
       if (!shards.isSpilled(shard)) return work()
       const update = this.#plainUpdateOf(arrival)

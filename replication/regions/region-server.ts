@@ -28,7 +28,7 @@ import { encodeChangedShards, readForeignVector, regionShapeOf, shortDigest, typ
 
 export interface RegionServerParts extends Omit<StabilityParts, 'regions'> {
   readonly offers: Offers
-  readonly spared: Pick<TombstonePins, 'askedFor'>
+  readonly pins: Pick<TombstonePins, 'askedFor'>
   /** The incarnations of the other regions, except the requester's. */
   readonly fartherLives: () => number[]
   /** Called when the requester is about to receive all that the shard has now. */
@@ -171,7 +171,7 @@ export class RegionServer {
       'a position',
       () => decodePosition({ ...request, cutsRest: true }, limits)
     )
-    this.#parts.spared.askedFor(shard)
+    this.#parts.pins.askedFor(shard)
     return await shards.withShard(shard, needOfBlocks(shards, shard, position), upTo => {
       this.#assertShards([shard], 1)
       const found = shards.withRecords(shard)
@@ -183,7 +183,7 @@ export class RegionServer {
 
   async #tombstones (request: AskedFor<'tombstones'>): Promise<RegionAnswer<'tombstones'>> {
     this.#assertShards([request.shard], 1)
-    this.#parts.spared.askedFor(request.shard)
+    this.#parts.pins.askedFor(request.shard)
     const limits = this.#limitsFor(request.maxBytes)
     const sent = await tombstoneChunk(this.#parts.shards, request, limits)
     return { nowMs: Math.round(this.context.membership.time.nowMs()), sent }
@@ -341,7 +341,7 @@ export class ForwarderElection {
    * Call it at each region heartbeat, to detect a hanging store. SQLite stops its node if it hangs
    * (SPEC S8), but another store may not.
    */
-  look (): void {
+  check (): void {
     const [{ ports, timing }, { persister }] = [this.context, this.parts]
     const nowMs = ports.clock.monotonicMs()
     if (persister.isDurable(this.#awaited.commit)) {

@@ -70,7 +70,7 @@ class RemoteProgress {
     // Use a short timeout: maintenance of the next shards waits for the reply, and can do without
     // it.
     const request = { op: 'seen' as const, group, shards: [...page] }
-    const answer = await wire.ask(source.life, request, timing.requestTimeoutMs)
+    const answer = await wire.ask(source.incarnation, request, timing.requestTimeoutMs)
     this.lives = answer.lives.slice(0, limits.maxMembers * 2)
     this.fartherLives = answer.fartherLives.slice(0, limits.maxMembers * limits.maxRegions)
     for (const [shard, ...vectors] of answer.vectors.filter(([its]) => page.includes(its))) {
@@ -152,9 +152,9 @@ class RegionLink {
 
   #offered (value: unknown): void {
     try {
-      const offer = this.#sources.hear(value)
+      const offer = this.#sources.receive(value)
       if (offer === null) return
-      this.#backlog.look()
+      this.#backlog.check()
       this.#backlog.offered(offer)
       this.forwarder.go()
     } catch (error) {
@@ -165,15 +165,15 @@ class RegionLink {
   }
 
   /** Call it at each region heartbeat. */
-  look (): void {
+  check (): void {
     const { cache, onEvent, ports } = this.#context
-    const link = this.#sources.look()
+    const link = this.#sources.check()
     const isEarly = this.#reported === undefined && ports.clock.monotonicMs() < this.#quietUntilMs
     if (link.state !== this.#reported && !(isEarly && link.state === 'silent')) {
       this.#reported = link.state
       onEvent({ type: 'region-link', cache, region: this.region, ...link })
     }
-    this.#backlog.look()
+    this.#backlog.check()
     this.forwarder.go()
   }
 
@@ -191,15 +191,15 @@ class RegionLink {
     const followed = new Map(this.#backlog.followed.map(it => [it.group, it]))
     const isFollowed = (group: number): boolean => {
       const its = followed.get(group)
-      return its !== undefined && its.life === this.#sources.of(group)?.life &&
+      return its !== undefined && its.incarnation === this.#sources.of(group)?.incarnation &&
         !this.#backlog.isBehind(its)
     }
     return {
       region: this.region,
-      ...this.#sources.look(),
+      ...this.#sources.check(),
       forwardedGroups: groups.length,
       unfollowedGroups: groups.filter(group => !isFollowed(group)).length,
-      ...this.forwarder.figures,
+      ...this.forwarder.stats,
       ...this.wire.received,
       entries: this.#arrivals.entries,
       resets: this.#arrivals.resets
@@ -216,7 +216,7 @@ export class Regions implements OtherRegions {
   readonly leads: boolean
   readonly election: ForwarderElection
   readonly offers: Offers
-  readonly spared: TombstonePins
+  readonly pins: TombstonePins
   readonly #context: CacheContext
   readonly #links: readonly RegionLink[]
   #timer: Timer | undefined
@@ -229,7 +229,7 @@ export class Regions implements OtherRegions {
   ) {
     this.#context = context
     this.leads = others.every(other => cluster < other)
-    const spared = this.spared = new TombstonePins(context)
+    const pins = this.pins = new TombstonePins(context)
     const election = this.election = new ForwarderElection(context, parts)
     const offers = this.offers = new Offers(context, { ...parts, election }, offer => {
       for (const { wire } of this.#links) wire.offer(offer)
@@ -246,7 +246,7 @@ export class Regions implements OtherRegions {
     this.#links = others.map(region => {
       const fartherLives = (): number[] =>
         this.#links.filter(link => link.region !== region).flatMap(({ seen }) => seen.lives)
-      const shared = { cluster, election, offers, spared, claims, onDone, fartherLives }
+      const shared = { cluster, election, offers, pins, claims, onDone, fartherLives }
       return new RegionLink(context, region, { ...parts, ...shared })
     })
     const forget = (group: number): void => {
@@ -261,15 +261,15 @@ export class Regions implements OtherRegions {
     const { ports, timing } = this.#context
     this.#timer = ports.timers.after(regionHeartbeatMs(timing), () => {
       this.#plan()
-      this.election.look()
+      this.election.check()
       this.offers.send()
-      for (const link of this.#links) link.look()
+      for (const link of this.#links) link.check()
     })
   }
 
   /** Drops all per-shard state, which refers to parent shards after a split (SPEC R56). */
   followSplit (): void {
-    for (const part of [this.offers, this.spared, ...this.#links]) part.followSplit()
+    for (const part of [this.offers, this.pins, ...this.#links]) part.followSplit()
   }
 
   async seenByAll (

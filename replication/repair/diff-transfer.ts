@@ -441,10 +441,10 @@ export class Transfers {
     if (result.kind === 'stopped' || result.kind === 'restart') return result.reason
     if (result.kind === 'newer release') {
       // Let the shard reject the block too, so that it records what blocks it.
-      await shards.during(shard, () => this.#inTurns(merge(result.diff)))
+      await shards.during(shard, () => this.#inSlices(merge(result.diff)))
       return this.#isOpen() ? 'fetched' : 'given up'
     }
-    const merging = () => this.#inTurns(this.#merging(order, incoming, result.known, result.diff))
+    const merging = () => this.#inSlices(this.#merging(order, incoming, result.known, result.diff))
     let outcome = await merging()
     while (outcome === 'cold') outcome = await shards.during(shard, merging)
     return outcome ?? 'given up'
@@ -489,7 +489,7 @@ export class Transfers {
 
   readonly #isOpen = (): boolean => !this.#closed
 
-  #inTurns<T> (steps: Steps<T>): Promise<T | undefined> {
+  #inSlices<T> (steps: Steps<T>): Promise<T | undefined> {
     return runInSlices(steps, this.#context, { hasPriority: true, isWanted: this.#isOpen })
   }
 

@@ -153,7 +153,7 @@ class LargeDiffs {
 interface DiffFetchParts {
   readonly client: PeerClient
   readonly roundTrips: Pick<SketchRoundTrips, 'compare' | 'diffs'>
-  readonly tally: Pick<RepairCounters, 'spent' | 'round'>
+  readonly counters: Pick<RepairCounters, 'spent' | 'round'>
   readonly shards: ShardSet
   readonly held: HeldGroups
   readonly rest: RepairBackoff
@@ -252,7 +252,7 @@ class DiffFetch {
    *   peer has dropped; and `refused`: the groups with a diff that was rejected, now or recently
    */
   async fetch ({ peer, wanted, came, left, gains, postponed }: DiffRequest): Promise<FetchResult> {
-    const { client, roundTrips, tally, shards, held, rest, transfers, persister } = this.#parts
+    const { client, roundTrips, counters, shards, held, rest, transfers, persister } = this.#parts
     const { topology, limits } = this.#context
     const failed = new Set<number>()
     const unproven = new Set<number>()
@@ -327,7 +327,7 @@ class DiffFetch {
         const size = BYTES_OF.blocks(answer)
         bytes += size
         blockBytes += size
-        tally.spent('diffs', size)
+        counters.spent('diffs', size)
         if (pace.isAhead && answer.end === null) await pace.wait()
       }
       const order = { peer, shard, isWanted: () => isWanted(shard), onAnswer, merge }
@@ -457,9 +457,9 @@ class FetchProgress {
       this.#transfers.progress.some(({ node }) => node === peer)
   }
 
-  get figures (): FetchStats {
+  get stats (): FetchStats {
     return {
-      ...this.#client.rated && { repairLimits: { ...this.#client.rated.figures } },
+      ...this.#client.rated && { repairLimits: { ...this.#client.rated.stats } },
       fetchedBytes: this.#client.fetchedBytes,
       shardsToFetch: [...this.#fetches].reduce((sum, { shards }) => sum + shards, 0),
       transfers: this.#transfers.progress
@@ -539,7 +539,7 @@ export class Exchange {
     postponed?: Set<number>
   ): Promise<number> {
     const { cache, limits, topology, onEvent } = this.#context
-    const { client, shards, inbox, rest, named, roundTrips, tally } = this.#parts
+    const { client, shards, inbox, rest, named, roundTrips, counters } = this.#parts
     const [asked, { history }] = [client.life(peer), topology]
     let [repaired, bytes] = [0, 0]
     let failure: Error | undefined
@@ -556,7 +556,7 @@ export class Exchange {
       const causeIn = (shard: number) => causes.get(topology.groupOf(shard)) ?? 'no-gap'
       const { failed, refused, givenBack, unproven, below, ...outcome } = await this.progress
         .during(left => this.#diffs.fetch({ peer: asked, wanted, came, left, gains, postponed }))
-        .finally(() => tally.round(peer, groupedBy(gains.merged, causeIn), gains.entryBytes))
+        .finally(() => counters.round(peer, groupedBy(gains.merged, causeIn), gains.entryBytes))
       assertHistory(topology, history)
       const isLeft = (group: number): boolean =>
         givenBack.has(group) || postponed?.has(group) === true

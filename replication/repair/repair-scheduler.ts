@@ -133,7 +133,7 @@ export interface RepairSchedulerParts {
   readonly exchange: Exchange
   readonly rest: RepairBackoff
   readonly digests: DigestWatch
-  readonly turns: Pick<PeerOrder, 'admitGroups' | 'withNearer'>
+  readonly peerOrder: Pick<PeerOrder, 'admitGroups' | 'withNearer'>
   readonly held:
     & UrgencyParts['held']
     & Pick<
@@ -278,7 +278,7 @@ export class RepairScheduler {
       }
       // Run the exchange even if the resend failed. It may fail for ever, and this is the fallback.
       if (work.differing.size > 0 && !isUnreachable(failure)) {
-        this.#parts.turns.admitGroups(
+        this.#parts.peerOrder.admitGroups(
           peer,
           work,
           this.#peers,
@@ -309,10 +309,10 @@ export class RepairScheduler {
    */
   #divertLongGaps (peer: string, { missing, differing, urgent }: RepairWork): void {
     const { membership: { members }, limits } = this.#context
-    const { inbox, turns } = this.#parts
+    const { inbox, peerOrder } = this.#parts
     const incarnation = members.get(peer)?.incarnation
     if (incarnation === undefined) return
-    for (const group of turns.withNearer(peer, missing)) {
+    for (const group of peerOrder.withNearer(peer, missing)) {
       const gap = inbox.missing(peer, incarnation, group)
       const isLong = gap.state === 'from' && gap.batches > limits.maxBatchesToRepeat
       if (!isLong || urgent.has(group)) continue
@@ -355,8 +355,10 @@ export class RepairScheduler {
     while (buffered.length > 0 && !this.#closed) {
       await timeSlicerOf(ports).runWithPriority(() => this.#mergeSome(incarnation, buffered))
     }
-    const judged = groups.flatMap(group => inbox.judged(peer, incarnation.incarnation, group) ?? [])
-    if (judged.length > 0) await Promise.all(judged)
+    const applied = groups.flatMap(group =>
+      inbox.applied(peer, incarnation.incarnation, group) ?? []
+    )
+    if (applied.length > 0) await Promise.all(applied)
     const ask: Array<[group: number, from: number]> = []
     let missed = 0
     for (const group of groups) {
@@ -382,7 +384,7 @@ export class RepairScheduler {
       for (const batch of found ?? []) {
         if (batch.incarnation === incarnation.incarnation) void inbox.merge(peer, group, batch)
       }
-      const merging = inbox.judged(peer, incarnation.incarnation, group)
+      const merging = inbox.applied(peer, incarnation.incarnation, group)
       if (merging !== undefined) await merging
       const still = inbox.missing(peer, incarnation.incarnation, group)
       if (still.state !== 'none') work.differing.add(group)

@@ -114,7 +114,7 @@ export interface RoundTripParts {
   readonly client: PeerClient
   readonly shards: ShardSet
   readonly held: HeldGroups
-  readonly tally: Pick<RepairCounters, 'spent'>
+  readonly counters: Pick<RepairCounters, 'spent'>
 }
 
 /**
@@ -162,8 +162,8 @@ export class SketchRoundTrips {
   async diffs (peer: NodeIncarnation, asked: RequestedVectors): Promise<DiffsAnswer> {
     const packed = packVectors(asked)
     const answer = await this.#parts.client.ask(peer, 'pull', { packed })
-    this.#parts.tally.spent('vectors', packed.length)
-    this.#parts.tally.spent('diffs', answer.length)
+    this.#parts.counters.spent('vectors', packed.length)
+    this.#parts.counters.spent('diffs', answer.length)
     return decodeOrRefuse(replyLabel(peer), () => unpackDiffs(answer, asked, this.#context.limits))
   }
 
@@ -177,7 +177,7 @@ export class SketchRoundTrips {
     theirs: Symbols,
     roundTrip: number
   ): Promise<RoundAnswer & { readonly first: Symbols }> {
-    const { client, tally } = this.#parts
+    const { client, counters } = this.#parts
     const { symbols: first, probes, places } = await this.#sum(groups, 1)
     const isFew = places * VALUE_BYTES <= PROBE_BYTES
     const wantsValues = roundTrip === this.#context.limits.maxSymbolTrips
@@ -195,8 +195,8 @@ export class SketchRoundTrips {
     const bytes = await client.ask(peer, 'round', { q: packed })
     const answer = decodeOrRefuse(replyLabel(peer), () => decodeRoundAnswer(bytes))
     const diffBytes = answer.finding.kind === 'one' ? answer.finding.update.length : 0
-    tally.spent('sketches', packed.length + bytes.length - diffBytes)
-    tally.spent('diffs', diffBytes)
+    counters.spent('sketches', packed.length + bytes.length - diffBytes)
+    counters.spent('diffs', diffBytes)
     client.countFetched(diffBytes)
     if (answer.facts.length === 0) throw invalidReply(peer, 'it compares no placement group')
     return { ...answer, first }
@@ -401,7 +401,7 @@ export class RepairCounters {
     this.#boundBytes += Math.ceil(bitsToName(count, topology.shape.shards) / 8) + entryBytes
   }
 
-  get figures (): RepairStats {
+  get stats (): RepairStats {
     return {
       rounds: this.#rounds,
       bytes: { ...this.#bytes },

@@ -73,7 +73,7 @@ export class LocalWrites {
   readonly #context: CacheContext
   readonly #parts: LocalWritesParts
   readonly #deadlines: Deadlines
-  readonly #turns: TimeSlicer
+  readonly #slicer: TimeSlicer
   /**
    * The latest wait for the store, until it ends, and the number of cursor starts that it covers.
    */
@@ -85,7 +85,7 @@ export class LocalWrites {
     this.#context = context
     this.#parts = parts
     this.#deadlines = new Deadlines(context.ports)
-    this.#turns = timeSlicerOf(context.ports)
+    this.#slicer = timeSlicerOf(context.ports)
   }
 
   /**
@@ -127,7 +127,7 @@ export class LocalWrites {
     }
     if (!this.#isSliceOver(write)) return TAKEN
     // Writes of other processes arrive in messages, which are paced separately.
-    return onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs)
+    return onOwnTaken === undefined ? this.#slicer.next() : this.#slicer.nextForCall(timeoutMs)
   }
 
   /** Whether a write that waits for other replicas would be refused with a BusyError. */
@@ -290,7 +290,7 @@ export class LocalWrites {
     const { dueMs } = this.#parts.flushes
     const isSmall = write.operations === undefined && !isClearing(write) &&
       write.row.bytes.length <= SMALL_ROW_BYTES
-    return isSmall ? this.#turns.isOverSampled(dueMs) : this.#turns.isOver(dueMs)
+    return isSmall ? this.#slicer.isOverSampled(dueMs) : this.#slicer.isOver(dueMs)
   }
 
   #sharedThrottle (timeoutMs: number): Promise<void> {

@@ -182,7 +182,7 @@ export class OutgoingWrite {
   }
 
   /** Reports the outcome to its callers. */
-  tell (): void {
+  report (): void {
     if (this.caller !== undefined) this.#notify(this.caller)
     this.#laterCallers?.forEach(caller => this.#notify(caller))
   }

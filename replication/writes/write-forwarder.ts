@@ -317,7 +317,7 @@ export class WriteForwarder {
       this.#sender.schedule(next)
     }
     if (this.#calls === 0) { for (const wake of this.#idle.splice(0)) wake() }
-    for (const outgoing of ended) outgoing.tell()
+    for (const outgoing of ended) outgoing.report()
   }
 
   /** Whether further writes should wait. `forward` throws only beyond the largest window. */

@@ -11,7 +11,7 @@ test('a cluster with TLS and least privilege holds under faults (SPEC N5)', asyn
   const folder = await mkdtemp(join(tmpdir(), 'millpond-report-'))
   t.teardown(() => rm(folder, { recursive: true, force: true }))
   const args = ['--scenario', 'schedule', '--seed', '3', '--report', folder, '--json', '--secure']
-  // A broken promise ends the command with 1, and is told on standard output.
+  // A broken promise ends the command with 1, and is reported on standard output.
   const { status, stdout, stderr } = await millpond(t, ['chaos', ...args])
   const [summary] = parseLines<Summary>(stdout)
   t.deepEqual(summary?.problems, [], `${stderr}${stdout}`)

@@ -187,7 +187,7 @@ test.serial('a record that is not there is one line on standard error and status
   )
 })
 
-test.serial('a CSV file is ingested, gzip or not, and bad rows are told by line', async t => {
+test.serial('a CSV file is ingested, gzip or not, and bad rows are reported by line', async t => {
   const where = place()
   await oneNode(t, where)
   const file = join(temporary(t), 'offers.csv')
@@ -217,7 +217,7 @@ test.serial('a CSV file is ingested, gzip or not, and bad rows are told by line'
   )
 })
 
-test.serial('a row for a field of another kind is told by line, others are written', async t => {
+test.serial('a row for a field of another kind is reported by line, and skipped', async t => {
   const where = place()
   await oneNode(t, where)
   const cluster = where.cluster[1] ?? ''
@@ -248,7 +248,7 @@ test.serial('ingest waits for as many replicas as --ack names, or says it could 
   t.regex(stderr, /^millpond: --ack 2: the cache has 1 replica; give [^\n]*\n$/)
 })
 
-test.serial('status tells of every node, for people and for programs', async t => {
+test.serial('status reports every node, for people and for programs', async t => {
   const where = place()
   const flags = [...where.cache, '--shards', '4', '--groups', '2', '--replicas', '2']
   await Promise.all(['n1', 'n2'].map(name => startNode(t, [...flags, '--name', name])))
@@ -308,7 +308,7 @@ test.serial('status tells of every node, for people and for programs', async t =
   )
 })
 
-test.serial('a consumer tells of itself in its log and its metrics (SPEC C13)', async t => {
+test.serial('a consumer reports itself in its log and its metrics (SPEC C13)', async t => {
   const where = place()
   const node = await oneNode(t, where)
   await output(t, [...INGEST, ...where.cache], NDJSON)

@@ -322,7 +322,7 @@ test.serial('the version is that of the package alone, and help goes to stdout',
   t.regex(bare.stderr, /^Usage: millpond /)
 })
 
-test.serial('too many replicas, and a file behind --cursors, are told in flags', async t => {
+test.serial('too many replicas, and a file behind --cursors, are named in flags', async t => {
   const where = place()
   await startNode(t, [...where, '--shards', '4', '--replicas', '2'])
   const told: Array<[args: string[], line: RegExp]> = [

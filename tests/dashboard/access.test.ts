@@ -74,7 +74,7 @@ test('without a token nothing is changed, and no key or value is shown (SPEC W2,
   t.like(await cache.describeGroup('g'), { pausedShards: 0 })
 })
 
-test('only a POST with the right token changes something, and is told (SPEC W3)', async t => {
+test('only a POST with the right token changes something, and is reported (SPEC W3)', async t => {
   const told: DashboardAction[] = []
   const { url, cache, viewer, admin } = await served(t, {
     show: 'records',

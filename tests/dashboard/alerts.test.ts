@@ -57,7 +57,7 @@ test('a killed node is down for more than a minute, and is replaced (SPEC W7)', 
   t.like(absent, [{ name: 'b', state: 'down' }])
   t.like(caches, [{ state: 'ok', totals: { records: 200, isPartial: false } }])
   t.deepEqual([...shown].filter(title => !title.startsWith('Node b ')), [])
-  // A node that starts later hears of it from the others.
+  // A node that starts later learns of it from the others.
   await cluster.start('d')
   t.like((await watch(cluster, 'd').after(10_000)).alerts, [{ title: 'Node b is down' }, undefined])
   await cluster.start('b')

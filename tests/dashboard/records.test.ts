@@ -102,7 +102,7 @@ test('a writer keeps its name after a restart, on the page of any node (SPEC W9)
   })
 })
 
-test('each change is dated when it happened, also an expiry (SPEC W9)', async t => {
+test('each change is timestamped when it happened, also an expiry (SPEC W9)', async t => {
   const { cache, viewer } = await served(t, { show: 'records' })
   const read = () => viewer.get<DetailedRecord>('record', { cache: 'c', key: 'k' })
   const { changesBetween } = await import(

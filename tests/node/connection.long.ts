@@ -5,7 +5,7 @@ import { openNode } from '../../node/open-node.js'
 import { waitFor } from '../../verification/testing/support.js'
 import { startNatsServer } from '../support/nats-server.js'
 
-test('a lost connection is told with its server and the reason (SPEC N4)', async t => {
+test('a lost connection is reported with its server and the reason (SPEC N4)', async t => {
   t.timeout(120_000)
   let server = await startNatsServer()
   t.teardown(() => server.stop())

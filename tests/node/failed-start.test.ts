@@ -1,6 +1,6 @@
 /**
  * A node or client that cannot start lets go of everything that it had begun: no timer, no
- * connection, no open store, and nothing written. Time is virtual, and tells of timers left behind.
+ * connection, no open store, and nothing written. Time is virtual, and reports timers left behind.
  */
 import test from 'ava'
 import { StoreError } from '../../engine/errors.js'

@@ -22,7 +22,7 @@ test('a write whose message was lost is read two heartbeats later (SPEC R27)', a
   }
 })
 
-test('a silent holder fails no call, and delays none once it is missed (SPEC K8)', async t => {
+test('a silent replica fails no call, and delays none once it is missed (SPEC K8)', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { replicas: 2 })
   const { time, network } = cluster
   const client = await cluster.client('far')

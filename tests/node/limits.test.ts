@@ -59,7 +59,7 @@ test('settings are checked against the limits of the node', async t => {
   })
 })
 
-test('a record that is too deep for its holder is refused by the holder', async t => {
+test('a record that is too deep for its replica is refused by the replica', async t => {
   const network = createNetwork()
   const small = limitsWith({ maxValueDepth: 3 })
   await open(t, 'a', network, small)

@@ -54,7 +54,7 @@ for (const where of ['client', 'node']) {
   })
 }
 
-test('a putMany that finds no room for all waits for it (SPEC K10)', async t => {
+test('a putMany that finds no capacity for all waits for it (SPEC K10)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   const client = await cluster.client('far')
   for (let n = 1; n < limits.maxWritesInFlight; n++) void client.put(`other${n}`, { n })
@@ -63,7 +63,7 @@ test('a putMany that finds no room for all waits for it (SPEC K10)', async t => 
 })
 
 test('a call says that its writes stand only where all of them do (SPEC K10)', async t => {
-  const context = { name: CACHE, turns: { giveWay: async () => {} }, onWriteFailed: () => {} }
+  const context = { name: CACHE, slicer: { giveWay: async () => {} }, onWriteFailed: () => {} }
   const call = new WriteCall(context, new FlushEpoch(limits))
   const errors = [new WriteConcernError('2', 1, 2, 1), new KindError(''), new TimeoutError('', 1)]
   errors.forEach(() => call.begun())

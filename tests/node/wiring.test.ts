@@ -31,7 +31,7 @@ test('a part of the wiring that cannot be is a TypeError that names it (SPEC B3)
   }
 })
 
-test.serial('a listener that fails is told of once and breaks nothing (SPEC B4)', async t => {
+test.serial('a listener that fails is reported once and breaks nothing (SPEC B4)', async t => {
   const warnings: string[] = []
   const onWarning = ({ name, message }: Error): void => {
     if (name === 'MillpondWarning') warnings.push(message)
@@ -125,7 +125,7 @@ test.serial('a relative data directory is the one that it was at the call', asyn
 })
 
 // The listener ran in the middle of a merge, which then wrote its own list of entries back.
-test('a listener may write to the record that it hears of (SPEC B4)', async t => {
+test('a listener may write to the record that it learns of (SPEC B4)', async t => {
   const network = createNetwork()
   const notes = new Map<string, Promise<void>>()
   const caches = { offers: { shards: 1, replicas: 2 } }

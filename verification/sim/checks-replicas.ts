@@ -549,7 +549,7 @@ export function checkPublishedBatches (
     if (replicator === undefined || caches[cache]?.held.has(group) !== true) continue
     const { state } = replicator.inbox.missing(id, incarnation, group)
     if (state === 'none') continue
-    if (wasLeaving && replicator.inbox.judged(id, incarnation, group) !== undefined) continue
+    if (wasLeaving && replicator.inbox.applied(id, incarnation, group) !== undefined) continue
     world.fail(
       'a placement group is ready once it has all',
       `${name} may lack what ${id} published of group ${group} of ${cluster}/${cache}`

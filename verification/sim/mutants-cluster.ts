@@ -544,7 +544,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
     breaks:
       'a consumer never compares digests with what it read, so a lost hint is never made up for',
     seeds: 10,
-    plant: () => patch(LostHints.prototype, 'look', () => async () => {})
+    plant: () => patch(LostHints.prototype, 'check', () => async () => {})
   },
   {
     name: 'asks-without-pause',

@@ -4,7 +4,7 @@ import test from 'ava'
 import { commitWithin } from '../../../cli/commands/consume.js'
 import { UnavailableError } from '../../../index.js'
 
-test('a commit that fails slowly is given up when its patience is over', async t => {
+test('a commit that fails slowly is given up when its timeout is over', async t => {
   let attempts = 0
   const batch = {
     commit: async () => {

@@ -38,7 +38,7 @@ async function oneNode (t: ExecutionContext) {
   return { node, cache: node.cache('offers'), flags, lines }
 }
 
-test.serial('put and delete write, and get tells the versions (SPEC I7, I8, I12)', async t => {
+test.serial('put and delete write, and get reports the versions (SPEC I7, I8, I12)', async t => {
   const { cache, flags, lines } = await oneNode(t)
   t.deepEqual(await lines(['put', 'k', 'price=2', 'name=tea', '--at', '2024-01-02']), [
     { cache: 'offers', key: 'k', ack: 'in-sync' }
@@ -135,7 +135,7 @@ test.serial('query finds records, and watch prints changes (SPEC I9)', async t =
   t.deepEqual(await cache.consumerGroups(), [])
 })
 
-test.serial('top tells of writes, and live views outlast the nodes (SPEC I10)', async t => {
+test.serial('top reports writes, and live views outlast the nodes (SPEC I10)', async t => {
   const { node, cache, flags, lines } = await oneNode(t)
   t.like(await lines(['status', '--watch', '100', '--count', '2']), [
     { nodes: [{ node: 'n1' }] },

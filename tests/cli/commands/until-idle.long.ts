@@ -90,7 +90,7 @@ for (const fault of ['breaks for a moment', 'falls silent', 'stalls']) {
   test(`a link that ${fault} hides no change behind the status 0 (SPEC I4)`, async t => {
     t.timeout(120_000)
     const server = await newServer(t, '')
-    // No heartbeat tells of the change before the idle time is over.
+    // No heartbeat reports the change before the idle time is over.
     const timing = { heartbeatMs: 5000, failureTimeoutMs: 30_000 }
     const caches = { default: { shards: 2, replicas: 1 } }
     const place = { cluster: 'millpond', nats: { servers: server.url }, caches, timing }

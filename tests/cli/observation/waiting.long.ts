@@ -8,7 +8,7 @@ import { waitFor } from '../../../verification/testing/support.js'
 import { startMillpond, startNode } from '../../support/millpond-process.js'
 import { freePort, startNatsServer } from '../../support/nats-server.js'
 
-test('a node logs that it waits for a killed holder, and the end of that (SPEC H9)', async t => {
+test('a node logs that it waits for a killed replica, and the end of that (SPEC H9)', async t => {
   t.timeout(180_000)
   const [nats, folder] = [await startNatsServer(), mkdtempSync(join(tmpdir(), 'millpond-'))]
   t.teardown(async () => {

@@ -4,7 +4,7 @@ import { describeStatus } from '../../../cli/commands/status.js'
 import { TWO, World } from '../../replication/regions/world.js'
 import { CACHE } from '../../support/cluster.js'
 
-test('status tells how each link is, and why a region is refused (SPEC R56)', async t => {
+test('status reports how each link is, and why a region is refused (SPEC R56)', async t => {
   const world = await World.of(t, TWO, {}, 1)
   const client = await world.connect('client', { cluster: 'eu' })
   const text = async (): Promise<string> => {

@@ -18,7 +18,7 @@ test('a node whose store fails is not ready, as for /readyz (SPEC H2, I10)', t =
   t.like(topRowsOf(now, undefined), [{ isReady: false }])
 })
 
-test('a rate is of one life of a node, and of groups that it held both times (SPEC I10)', t => {
+test('a rate is of one incarnation, and of groups that it held both times (SPEC I10)', t => {
   const before = look(1000, 1, 100, [[0, 10], [1, 500]])
   const rates = (now: TimedNodes, earlier?: TimedNodes) =>
     topRowsOf(now, earlier).flatMap(row => [row.batchesPerSecond, row.usesPerSecond])

@@ -38,7 +38,7 @@ test('the share of a scan and of an export only grows (SPEC I11)', async t => {
   }
 })
 
-test('each step of a backup tells how far it is (SPEC I11)', async t => {
+test('each step of a backup reports how far it is (SPEC I11)', async t => {
   const path = await sampleStore(temporaryFolder(t))
   const steps = new Map<string, [done: number, total: number | undefined]>()
   const [copy] = backUpStores([path], join(temporaryFolder(t), 'to'), limits, (step, total) => {

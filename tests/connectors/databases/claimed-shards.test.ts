@@ -25,7 +25,7 @@ function sinks () {
   return { a: of('a'), b: of('b'), store }
 }
 
-test('a sink has the heirs of the shards that are still its own (SPEC R68)', async t => {
+test('a sink has the children of the shards that are still its own (SPEC R68)', async t => {
   const { a, b, store } = sinks()
   await a.claim([0, 1])
   await b.claim([1])
@@ -34,7 +34,7 @@ test('a sink has the heirs of the shards that are still its own (SPEC R68)', asy
   t.deepEqual(await b.claim([0]), [], 'to look stores no cursor')
 })
 
-test('a sink at a parent ends where another has stored a cursor of an heir (SPEC R68)', async t => {
+test('a sink at a parent ends if another has stored a cursor of a child (SPEC R68)', async t => {
   const { a, b, store } = sinks()
   await a.claim([0, 1])
   await a.inherit(CHILDREN)

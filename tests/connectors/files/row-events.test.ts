@@ -62,7 +62,7 @@ test('an export is not taken for rows (SPEC I3)', async t => {
   await t.throwsAsync(json('{"millpondExport":1}'), { message: /millpond import/ })
 })
 
-test('a time in digits costs its own row, and is never dated in the 1970s (SPEC I2)', async t => {
+test('a time in digits costs its own row, and is never read as the 1970s (SPEC I2)', async t => {
   const text = 'sku,time\nA,45366.5\nB,20240315\nC,202403151200\nD,2024-03-15\n'
   const { events, problems } = await ingested(text, { at: 'time' })
   t.like(events, [{ key: 'D', at: Date.UTC(2024, 2, 15) }])

@@ -126,7 +126,7 @@ test('a retry that went to the other side of a long partition does not count aga
   const timing = { diskLostAfterMs: 2 * SECOND }
   const { cluster, time, cache, get, each } = await start(t, ['a', 'b', 'c'], { timing })
   await each(20, () => cache.increment('k', 'n'))
-  // The first replica takes the increment, but nobody on the side of the client hears of it.
+  // The first replica takes the increment, but nobody on the side of the client learns of it.
   const [one = '', other = ''] = cluster.replicas(0)
   const third = ['a', 'b', 'c'].find(name => name !== one && name !== other) ?? ''
   for (const [taker, away] of [[one, other], [other, one]] as const) {
@@ -171,7 +171,7 @@ test('a redelivered increment does not revive a deleted record', async t => {
   t.deepEqual(await get(), { n: 1 })
 })
 
-test('a late delete ends only what is dated before it, also after a compaction', async t => {
+test('a late delete ends only what is timestamped before it, also after a compaction', async t => {
   const { time, cache, get, each, now } = await start(t, ['a', 'b'])
   const first = now() - 20 * DAY
   await each(20, async day => {
@@ -204,7 +204,7 @@ test('increments after a delete survive a partition', async t => {
   t.deepEqual(await get(), { n: 10 })
 })
 
-test('a delete that is dated inside a compacted span is refused', async t => {
+test('a delete that is timestamped inside a compacted span is refused', async t => {
   const { time, cache, get, each, now } = await start(t, ['a', 'b'])
   const before = now() - 1
   await each(10, () => cache.increment('k', 'n'))

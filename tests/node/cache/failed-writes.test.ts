@@ -1,4 +1,4 @@
-/** Writes that fail and that nobody awaits: what the next flush tells of them. */
+/** Writes that fail and that nobody awaits: what the next flush reports them. */
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { RemoteError, UnavailableError, WriteConcernError,
@@ -16,7 +16,7 @@ async function failureOf (work: Promise<unknown>): Promise<WritesFailedError | u
   }
 }
 
-test('flush tells of 100 lost writes that nobody awaited, once (SPEC B5)', async t => {
+test('flush reports 100 lost writes that nobody awaited, once (SPEC B5)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   const client = await cluster.client('far')
   await cluster.time.wait(client.put('before', { n: 1 }))
@@ -76,7 +76,7 @@ test('flush counts a failure that was awaited, and one of a write taken here (B5
   })
 })
 
-test('flush tells that an update before it failed, however early it did (SPEC B5)', async t => {
+test('flush reports that an update before it failed, however early it did (SPEC B5)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1, expect: ['write-failed'] })
   const client = await cluster.client('far')
   for (const cache of [cluster.cache('a'), client]) {

@@ -168,7 +168,7 @@ test('no write of a client fails in a rolling restart', async t => {
   t.is(counters.reduce((sum, { n }) => sum + Number(n), 0), count)
 })
 
-test('a default put goes to another holder if the first does not hear it (SPEC K1)', async t => {
+test('a default put goes to another replica if the first does not hear it (SPEC K1)', async t => {
   const cluster = await startCluster(t, ['a', 'b'])
   const client = await cluster.client('far')
   const all = keys('k')

@@ -30,7 +30,7 @@ test('a query finds what was asked for when it was called (SPEC E20)', async t =
   }
 })
 
-test('an update is dated as it was called (SPEC E3)', async t => {
+test('an update is timestamped as it was called (SPEC E3)', async t => {
   for (const cache of await openCaches(t)) {
     const options = { at: new Date(2000) }
     const updated = cache.update('k', () => ({ n: 2 }), options)

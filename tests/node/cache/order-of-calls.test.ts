@@ -21,7 +21,7 @@ async function openCaches (t: ExecutionContext): Promise<Cache[]> {
 
 const AHEAD_MS = 2000
 
-/** The record is dated ahead of every clock before, so that each call is dated again. */
+/** The record is timestamped ahead of every clock before, so that each call is restamped. */
 const CASES: ReadonlyArray<{
   readonly before: (cache: Cache, key: string, at: number) => Promise<unknown>,
   readonly calls: (cache: Cache, key: string, at: number) => Array<Promise<unknown>>,
@@ -137,7 +137,7 @@ test('calls in random order come to the same, awaited or not (SPEC T2)', async t
   await compareWithAwaited(t, () => Array.from({ length: 150 }, sequence))
 })
 
-// The event ends while the put before it, dated again, is on its way for the second time.
+// The event ends while the put before it, restamped, is on its way for the second time.
 test('a write between an event of the future and a reset is not refused (SPEC T2)', async t => {
   const [putB, event, replace, remove] = [1, 2, 3, 5]
   await compareWithAwaited(
@@ -149,7 +149,7 @@ test('a write between an event of the future and a reset is not refused (SPEC T2
   )
 })
 
-// A feed that was ahead dated every later write of the nodes that heard of it, to any record.
+// A feed that was ahead timestamped every later write of the nodes that heard of it, to any record.
 test('an event of the future dates no write to another record (SPEC T2)', async t => {
   const network = createNetwork()
   const caches = { c: { shards: 4, replicas: 2 } } as const

@@ -45,7 +45,7 @@ test('a call with an option it does not read is refused at once (SPEC B3)', asyn
   }
 })
 
-test('options that are undefined count as left out, also at the holder (SPEC B3)', async t => {
+test('options that are undefined count as left out, also at the replica (SPEC B3)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   const cache = await cluster.client('c')
   const blank = (names: string): object =>

@@ -36,7 +36,7 @@ function keyHeldBy (cluster: Cluster, replicas: readonly string[]): string {
 }
 
 for (const ack of ['buffered', 'durable', 'majority', 'all', 1, 2, 3] as const) {
-  test(`holders and clients are told when a write reaches concern ${ack} (SPEC R8)`, async t => {
+  test(`replicas and clients are told when a write reaches concern ${ack} (SPEC R8)`, async t => {
     const cluster = await startCluster(t, NAMES, { replicas: 3 })
     const client = await cluster.client('writer')
     const needed = { buffered: 1, durable: 1, majority: 2, all: 3 }[ack as string] ?? Number(ack)
@@ -53,7 +53,7 @@ for (const ack of ['buffered', 'durable', 'majority', 'all', 1, 2, 3] as const) 
   })
 }
 
-test('a durable write survives the death of its only holder', async t => {
+test('a durable write survives the death of its only replica', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1, timing: { storeIntervalMs: 10_000 } })
   await cluster.time.wait(cluster.cache('a').put('k', { n: 1 }, { ack: 'durable' }))
   cluster.kill('a')
@@ -204,7 +204,7 @@ async function collectVersions (cluster: Cluster, key: string) {
   }
 }
 
-test('of two events at one time the later wins, also after a holder died (SPEC E10)', async t => {
+test('of two events at one time the later wins, also after a replica died (SPEC E10)', async t => {
   const cluster = await startCluster(t, NAMES, { replicas: 2 })
   const client = await cluster.client('writer')
   const key = keyHeldBy(cluster, ['a', 'b'])
@@ -225,7 +225,7 @@ test('of two events at one time the later wins, also after a holder died (SPEC E
   }
 })
 
-test('a write that waits for replicas goes on to another holder when its own dies', async t => {
+test('a write that waits for replicas goes on to another replica when its own dies', async t => {
   // A replica may take as long to answer as the write concern may take, so its death has to be
   // noticed by other means.
   const cluster = await startCluster(t, NAMES, { replicas: 3 })

@@ -41,7 +41,7 @@ function dispatcherOn (
     nextOperation: () => ++operations,
     monotonic: { monotonicMs: () => 0 },
     ports: systemPorts,
-    turns: { giveWay: () => Promise.resolve() },
+    slicer: { giveWay: () => Promise.resolve() },
     router: { shape: SHAPE, topology: new Topology(SHAPE), replicas: () => replicas, here: 'here' },
     local: {
       held: { phase: () => phase, isParting: () => false },
@@ -118,7 +118,7 @@ for (
   })
 }
 
-test('fields go to a holder that has all, where this one may lack something newer', async t => {
+test('fields go to a replica that has all, where this one may lack something newer', async t => {
   for (const phase of ['syncing', 'ready'] as const) {
     const { dispatcher, here, elsewhere } = dispatcherOn(phase, undefined, ['other', 'here'])
     await dispatcher.send(fields('k'), {})
@@ -180,7 +180,7 @@ test('a closed dispatcher takes nothing', t => {
   t.throws(() => dispatcher.send(fields('k'), {}), { code: 'CLOSED' })
 })
 
-test('a durable write goes to another holder when the store here fails (SPEC K4)', async t => {
+test('a durable write goes to another replica when the store here fails (SPEC K4)', async t => {
   const failing = (): Promise<void> => Promise.reject(new StoreError('disk full'))
   for (const ack of ['in-sync', 'durable', 'majority'] as const) {
     const two = dispatcherOn('ready', failing, ['here', 'there'])
@@ -210,7 +210,7 @@ test('a durable write goes elsewhere when the store here has ended for good (SPE
   t.deepEqual(two.elsewhere, ['k'])
 })
 
-test('a durable write that was aborted goes to no other holder (SPEC K4, K5)', async t => {
+test('a durable write that was aborted goes to no other replica (SPEC K4, K5)', async t => {
   const abort = new AbortController()
   const failing = (): Promise<void> => Promise.reject(new StoreError('disk full'))
   const { dispatcher, elsewhere } = dispatcherOn('ready', failing, ['here', 'there'])
@@ -232,7 +232,7 @@ test('the stamp before that of an event is given to no other write (SPEC E10)', 
 })
 
 // A replica that had just taken over the placement group lacked an event of the future (seed 347).
-test('a write for another holder is dated after what this node still has (SPEC T2)', async t => {
+test('a write for another replica is newer than what this node still has (SPEC T2)', async t => {
   const above = NOW_MS * 1000 + 5_000_000
   const versions: number[] = []
   const { dispatcher, elsewhere } = dispatcherOn(
@@ -249,7 +249,7 @@ test('a write for another holder is dated after what this node still has (SPEC T
   t.deepEqual(versions, [above + 1])
 })
 
-test('a flush from within a write tells of its failure (SPEC B5)', async t => {
+test('a flush from within a write reports its failure (SPEC B5)', async t => {
   const flushes: Array<Promise<void>> = []
   const { dispatcher } = dispatcherOn('ready', () => {
     flushes.push(dispatcher.flush())

@@ -89,7 +89,7 @@ test('a close sends the writes that wait (SPEC K14)', async t => {
   t.is((await cluster.scan(cluster.cache('a'))).size, 100 + WINDOW)
 })
 
-test('the writes of a node wait for room among those that await replicas (SPEC K14)', async t => {
+test('the writes of a node wait while too many others await replicas (SPEC K14)', async t => {
   const small = limitsWith({ maxAckWaiters: WINDOW, maxWritesInFlight: WINDOW })
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, limits: small })
   const cache = cluster.cache('a')

@@ -1,4 +1,4 @@
-/** Messages that no transport may deliver: each is dropped and told, and the node goes on. */
+/** Messages that no transport may deliver: each is dropped and reported, and the node goes on. */
 import test from 'ava'
 import type { IncomingMessage, Transport } from '../../../adapters.js'
 import { connect, openNode, type MillpondEvent } from '../../../index.js'
@@ -41,7 +41,7 @@ async function openListening () {
   return { time, node, handlers, listeners, problems, network }
 }
 
-test('a message that cannot be is dropped and told by its part (SPEC B4)', async t => {
+test('a message that cannot be is dropped and reported by its part (SPEC B4)', async t => {
   const { time, node, handlers, problems } = await openListening()
   const cases: Array<[message: unknown, text: RegExp]> = [
     [undefined, /deliver messages, but it delivered undefined/],
@@ -77,7 +77,7 @@ test('a message that cannot be is dropped and told by its part (SPEC B4)', async
   await time.wait(node.close())
 })
 
-test('a connection that is no boolean is told and changes nothing (SPEC B4)', async t => {
+test('a connection that is no boolean is reported and changes nothing (SPEC B4)', async t => {
   const { time, node, listeners, problems } = await openListening()
   for (const given of [undefined, null, 'up', 1, Promise.reject(new Error('late')), revoked()]) {
     for (const listener of listeners) t.notThrows(() => listener(untyped(given)))

@@ -1,6 +1,6 @@
 /**
- * Time, timers and chance of a program's own. Each is called once when a node or client opens; one
- * that fails later is told once, and the node goes on.
+ * A program's own clock, timers and randomness. Each is called when a node or client opens; one
+ * that fails later is reported once, and the node goes on.
  */
 import test, { type ExecutionContext } from 'ava'
 import { connect, createNetwork, openNode, type Ports } from '../../../index.js'
@@ -81,7 +81,7 @@ test.serial('a port that cannot be is refused by name (SPEC B3)', async t => {
   t.deepEqual(await rejections(), [])
 })
 
-test.serial('a port that fails later is told once, and the node goes on (SPEC B4)', async t => {
+test.serial('a port that fails later is reported once, and the node goes on (SPEC B4)', async t => {
   const rejections = unhandledRejections(t)
   const warnings = portWarnings(t)
   const cases: Array<[broken: Parts, message: RegExp]> = [
@@ -128,7 +128,7 @@ test.serial('a port that fails later is told once, and the node goes on (SPEC B4
   t.deepEqual(await rejections(), [])
 })
 
-test.serial('chance that fails later is told, and the system’s stands in (SPEC B4)', async t => {
+test.serial('randomness that fails later is reported and replaced (SPEC B4)', async t => {
   const warnings = portWarnings(t)
   const given: unknown[] = [7, 2 ** 32, undefined]
   const { random } = guardedPorts(portsWith({ random: { uint32: () => given.shift() } }))

@@ -1,4 +1,4 @@
-/** Troubles that leave a process running and connected, as its health tells them. */
+/** Faults that leave a process running and connected, as its health reports them. */
 import test from 'ava'
 import { connect, health, openNode, StoreError } from '../../../index.js'
 import { waitFor } from '../../../verification/testing/support.js'

@@ -89,7 +89,7 @@ test('events that come many times a second are only logged at level trace', t =>
   t.deepEqual(logged('silent', logger => logger.error({}, 'loud')), [])
 })
 
-test('the end of a trouble is logged where the trouble was', t => {
+test('the end of a fault is logged where the fault was', t => {
   const of = { cache: 'c', consumerGroup: 'g' }
   const lines = logged('warn', logger => {
     logger.onEvent({ type: 'connection', connected: false })

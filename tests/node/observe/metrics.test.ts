@@ -310,7 +310,7 @@ test('current values come from the status of the moment, and an empty phase is 0
   ) t.true(text.split('\n').includes(line), line)
 })
 
-test('the figures of a consumer are gauges, over its consumer group (SPEC C13)', async t => {
+test('the stats of a consumer are gauges, over its consumer group (SPEC C13)', async t => {
   const consumer: ConsumerStatus = {
     cache: 'c',
     consumerGroup: 'g',

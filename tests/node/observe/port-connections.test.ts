@@ -37,7 +37,7 @@ function ask (socket: Socket, path: string): Promise<string> {
   })
 }
 
-test.serial('at a full port the longest idle connection makes room (SPEC H8)', async t => {
+test.serial('at a full port the longest idle connection frees capacity (SPEC H8)', async t => {
   const open = await served(t)
   const [stream, scraper, idle] = [await open(), await open(), await open()]
   await ask(stream, '/stream')

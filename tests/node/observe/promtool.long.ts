@@ -92,7 +92,7 @@ const COURSES: Readonly<Record<string, readonly Course[]>> = {
   MillpondLagUnknown: [['millpond_lag_look_timestamp_seconds', GROWS, ZERO]]
 }
 
-test('each alert fires alone for its trouble, and none while all is well (SPEC H7)', t => {
+test('each alert fires alone for its fault, and none while all is well (SPEC H7)', t => {
   t.deepEqual(Object.keys(COURSES), [...alerts.keys()])
   const tests = [undefined, ...alerts.keys()].map(firing => ({
     interval: '1m',

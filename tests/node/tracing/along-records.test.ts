@@ -11,7 +11,7 @@ function keysOfOneShard (cache: Cache, count: number): string[] {
   return keys.filter(key => cache.shardOf(key) === 0).slice(0, count)
 }
 
-test.serial('each replica tells the last writes since the change before (SPEC O3)', async t => {
+test.serial('each replica reports the last writes since the change before (SPEC O3)', async t => {
   const cluster = traced(t, { network: createNetwork() })
   const replicas = await cluster.nodes(['a', 'b'], true)
   const [writer, plain] = [await cluster.client('w', true), await cluster.client('p', false)]

@@ -104,7 +104,7 @@ test.serial('a trace by the conventions leads from put to handler (SPEC O2, O6)'
   }
 })
 
-test.serial('each kind of write has a span, which tells its failure (SPEC O2)', async t => {
+test.serial('each kind of write has a span, which reports its failure (SPEC O2)', async t => {
   const cluster = traced(t, { network: createNetwork() })
   await cluster.nodes(['a'], false)
   const cache = await cluster.client('shop', true)

@@ -74,7 +74,7 @@ test('a group is moved on past deletes that it has missed (SPEC C28)', async t =
   t.deepEqual(keysOf(await read(cluster, cache, {})), keys)
 })
 
-test('a monitor tells the trend of each lag, and a return ends its pause (SPEC C27)', async t => {
+test('a monitor reports the trend of each lag, and a return ends its pause (SPEC C27)', async t => {
   const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1 })
   const [cache, { time }] = [cluster.cache('a'), cluster]
   await read(cluster, cache, { from: 'latest' })

@@ -30,7 +30,7 @@ async function consume (cluster: Cluster, cache: Cache, group = 'test'): Promise
 const groupsAt = (cluster: Cluster, name: string): string[] =>
   cluster.node(name).status().caches[CACHE]?.consumerGroups.map(group => group.name) ?? []
 
-test('a group is forgotten by every replica, and begins anew (SPEC C14)', async t => {
+test('a group is forgotten by every replica, and starts over (SPEC C14)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
   const client = await cluster.client('client')
   await fill(cluster, client)
@@ -69,7 +69,7 @@ test('a replica that was away brings no forgotten group back (SPEC C14)', async 
   t.deepEqual(await consume(cluster, cluster.cache('c'), 'anew'), [0, 0])
 })
 
-test('a group is forgotten again, whichever clock had dated the first time (SPEC C14)', async t => {
+test('a group is forgotten again, whichever clock was used the first time (SPEC C14)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
   cluster.time.setWrong('ahead', 50_000)
   const ahead = await cluster.client('ahead')
@@ -100,7 +100,7 @@ test('a group is neither forgotten nor reset while a consumer runs (SPEC C14, C2
   t.deepEqual(await consume(cluster, cluster.cache('a')), [0, 0])
 })
 
-test('only proven holders say that there is no such group (SPEC C14, R18)', async t => {
+test('only in-sync replicas say that there is no such group (SPEC C14, R18)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
   const { time } = cluster
   await fill(cluster, cluster.cache('a'))
@@ -120,14 +120,14 @@ test('only proven holders say that there is no such group (SPEC C14, R18)', asyn
   t.deepEqual(await time.wait(Promise.all(answers)), [true, false])
 })
 
-test('the silence of a holder does not say that there is such a group (SPEC C14)', async t => {
+test('the silence of a replica does not say that there is such a group (SPEC C14)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
   const client = await cluster.client('client')
   cluster.kill('a')
   t.false(await cluster.time.wait(client.forgetGroup('never', { timeoutMs: 30_000 })))
 })
 
-test('a silent holder leaves forgetGroup the time for the others (SPEC C14, K5)', async t => {
+test('a silent replica leaves forgetGroup the time for the others (SPEC C14, K5)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], {
     replicas: 2,
     shards: 64,

@@ -20,12 +20,12 @@ test('a member is not caught up while an assignment waits for its next batch (SP
   share.assigned([[0, 1]])
   readToTheEnd(share.apply().gained)
   share.isStable = share.assigned([[0, 1], [1, 2]])
-  t.false(caughtUp.tell().isCaughtUp)
+  t.false(caughtUp.report().isCaughtUp)
   readToTheEnd(share.apply().gained)
-  t.true(caughtUp.tell().isCaughtUp)
+  t.true(caughtUp.report().isCaughtUp)
 })
 
-test('many shards of an unproven holder are not all asked for at each hint (SPEC C12)', t => {
+test('many shards of an unproven replica are not all asked for at each hint (SPEC C12)', t => {
   const pace = { heartbeatMs: 100, failureTimeoutMs: 1000 }
   let nowMs = 0
   const ports = { clock: { monotonicMs: () => nowMs } }

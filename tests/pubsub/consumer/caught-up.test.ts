@@ -59,7 +59,7 @@ test('a consumer that never commits gets to its end beside deletes (SPEC C11, C1
   t.is(keys.size, 300)
 })
 
-test('a holder that may lack records marks no shard, until it is proven (SPEC C17)', async t => {
+test('a replica that may lack records marks no shard, until it is in sync (SPEC C17)', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { shards: 1, groups: 1, replicas: 3 })
   const { time } = cluster
   const cache = await cluster.client('w')

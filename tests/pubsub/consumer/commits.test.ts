@@ -69,19 +69,19 @@ test('a commit goes in pieces that a node joins in one turn each (SPEC B1, B6)',
   t.deepEqual(anywhere, [])
 })
 
-test('shards that a holder refuses are committed at another of their group', async t => {
+test('shards that a replica refuses are committed at another of their group', async t => {
   const { commits, anywhere } = committing([['a', 'b'], ['b']], new Set(['a']))
   await commits.write(CURSORS, CALL)
   t.deepEqual(anywhere, [[0, [0, 2, 4]], [0, [6]]])
 })
 
-test('a commit does not resolve while a shard has no holder', async t => {
+test('a commit does not resolve while a shard has no replica', async t => {
   const { commits, asked } = committing([[], ['b']])
   await t.throwsAsync(commits.write(CURSORS, CALL), { code: 'UNAVAILABLE' })
   t.deepEqual(asked.flatMap(([, shards]) => shards), [1, 3, 5, 7])
 })
 
-test('a commit that a silent holder may have taken does not say that nothing changed', async t => {
+test('a commit that a silent replica may have taken does not say that nothing changed', async t => {
   const { commits } = committing([[], ['a']], new Set(['a']))
   t.like(await t.throwsAsync(commits.write(CURSORS, CALL)), {
     code: 'UNAVAILABLE',

@@ -409,7 +409,7 @@ test('stopWhenIdleMs ends the iteration once nothing new was seen for so long', 
   t.true(cluster.time.nowMs - startMs < 1500)
 })
 
-test('time spent waiting for a holder at the start does not count as idle', async t => {
+test('time spent waiting for a replica at the start does not count as idle', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   await fill(cluster, cluster.cache('a'), 30)
   const client = await cluster.client('consumer')

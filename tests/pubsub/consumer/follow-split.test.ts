@@ -10,7 +10,7 @@ import type { ConsumerScope } from '../../../pubsub/consumer/scope.js'
 import type { CursorSearch } from '../../../pubsub/consumer/start-position.js'
 import { followSplit } from '../../../pubsub/consumer/consumer.js'
 
-test('an untold reset of one sibling has the merged shard read anew (SPEC R64)', t => {
+test('an untold reset of one sibling has the merged shard read again (SPEC R64)', t => {
   const positions = new Positions(new Topology({ shards: 4, groups: 1, history: 's' }), limits)
   const seen = new Map([[7, 5]])
   for (const shard of positions.topology.allShards()) {

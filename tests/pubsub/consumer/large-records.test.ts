@@ -27,7 +27,7 @@ test('a large record comes while more shards are busy than a poll names (SPEC B1
 })
 
 // Shards that a reply had left out went to the end, and the same few came round to the front.
-test('each shard is read although a reply has room for one of those named (SPEC C5)', async t => {
+test('each shard is read although only one of those named fits into a reply (SPEC C5)', async t => {
   const limits = limitsWith({ maxShardsPerPoll: 4 })
   const cluster = await startCluster(t, ['a'], { replicas: 1, shards: 9, groups: 1, limits })
   const [{ time }, cache] = [cluster, cluster.cache('a')]
@@ -44,7 +44,7 @@ test('each shard is read although a reply has room for one of those named (SPEC 
 })
 
 // Shards that a reply leaves out keep their places, before those of all other replicas.
-test('a backlog at two holders does not hold up a change at a third (SPEC C5)', async t => {
+test('a backlog at two replicas does not hold up a change at a third (SPEC C5)', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { replicas: 1, shards: 64, groups: 64 })
   const [{ time }, cache] = [cluster, await cluster.client('r')]
   const consumer = cache.consume({ group: 'g', batchSize: 1 })

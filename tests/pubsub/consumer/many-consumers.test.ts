@@ -54,7 +54,7 @@ test('consumers that had settled find a change whose hint was lost (SPEC C6, C20
   t.deepEqual(await time.wait(Promise.all(next.slice(1))), Array(MANY - 1).fill('k'))
 })
 
-test('neither a silent holder nor a consumer that ends keeps a slot (SPEC C20)', async t => {
+test('neither a silent replica nor a consumer that ends keeps a slot (SPEC C20)', async t => {
   const time = new VirtualTime(1)
   const one = limitsWith({ maxAskingConsumers: 1 })
   const slots = new RequestSlots({
@@ -98,7 +98,7 @@ test('a consumer that waits to compare its digests is not idle (SPEC C20)', asyn
 })
 
 // Each lease ran out, and so ever more requests went to a node that was slow already.
-test('no further consumer asks a slow holder, unless another is silent (SPEC C20)', async t => {
+test('no further consumer asks a slow replica, unless another is silent (SPEC C20)', async t => {
   for (const hasSilent of [false, true]) {
     const time = new VirtualTime(1)
     const ports = time.ports('r')

@@ -27,7 +27,7 @@ async function put (cluster: Cluster, keys: readonly string[]): Promise<void> {
   await cluster.time.wait(Promise.all(keys.map(key => cluster.cache('a').put(key, { n: 1 }))))
 }
 
-test('jobs come through a reset at several holders (SPEC C1, C11)', async t => {
+test('jobs come through a reset at several replicas (SPEC C1, C11)', async t => {
   const timing = { tombstoneMinAgeMs: 1000, tombstoneMaxAgeMs: 2000, collectIntervalMs: 500 }
   const cluster = await startCluster(t, ['a', 'b'], { ...SHAPE, timing })
   await put(cluster, KEYS)
@@ -58,7 +58,7 @@ for (const lost of ['a', 'b']) {
     t.true(left.length > 0 && left.length < KEYS.length)
     await put(cluster, left)
     t.is((await jobs(cluster, 4)).size, left.length)
-    // The other node loses what the group then commits: a job has to outlast its patience.
+    // The other node loses what the group then commits: a job has to outlast its timeout.
     await put(cluster, left)
     const batches = client.consume({ group: 'jobs' })
     const { value: batch } = await cluster.time.wait(batches.next())
@@ -74,7 +74,7 @@ for (const lost of ['a', 'b']) {
   })
 }
 
-test('a reset that was told outlives the kill of its holder (SPEC C11)', async t => {
+test('a reset that was reported outlives the kill of its replica (SPEC C11)', async t => {
   const timing = { storeIntervalMs: 200 }
   const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1, timing })
   const { time } = cluster
@@ -98,7 +98,7 @@ test('a reset that was told outlives the kill of its holder (SPEC C11)', async t
 })
 
 for (const node of ['a', 'b']) {
-  test(`a reset that ${node} told of a forgotten group outlives all kills (SPEC C11)`, async t => {
+  test(`a reset that ${node} gave a forgotten group outlives all kills (SPEC C11)`, async t => {
     const cluster = await startCluster(t, ['a', 'b'], { shards: 1, groups: 1, replicas: 2 })
     const { time } = cluster
     await put(cluster, KEYS)

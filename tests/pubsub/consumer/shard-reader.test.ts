@@ -110,7 +110,7 @@ const ends = (...proven: number[]) => ({ proven, unproven: [] })
 
 const STALLED = { changes: [], resets: [], ends: ends(), hasSkipped: false, isStalled: true }
 
-test('a shard with dropped tombstones is read anew in a new generation (SPEC C11)', async t => {
+test('a shard with dropped tombstones is read again in a new generation (SPEC C11)', async t => {
   const { reader, positions } = reading([[page(0), page(1, { reset: true }), page(2), page(3)], [
     page(1)
   ]])
@@ -159,7 +159,7 @@ test('a shard that changes all the time waits behind those that were not answere
   t.deepEqual(asked.map(([first]) => first), [0, 1, 2, 3, 0])
 })
 
-test('where a holder cannot answer, the next is asked for all it was listened to for', async t => {
+test('where a replica cannot answer, the next is asked for all it was listened to for', async t => {
   const { reader, positions, asked } = reading([new UnavailableError('not here'), whole()])
   t.true((await reader.read(10)).isStalled)
   t.deepEqual([...positions.dirty()].sort((a, b) => a - b), [0, 1, 2, 3])
@@ -168,7 +168,7 @@ test('where a holder cannot answer, the next is asked for all it was listened to
   t.true(positions.isClean)
 })
 
-test('an error that trying again does not mend is thrown', async t => {
+test('an error that trying again does not fix is thrown', async t => {
   const { reader } = reading([new TypeError('a mistake')])
   await t.throwsAsync(reader.read(10), { instanceOf: TypeError })
 })
@@ -186,7 +186,7 @@ test('a shard no replica can continue starts over in the end, named once (SPEC C
   t.deepEqual((await reader.read(10)).resets, [])
 })
 
-test('each shard is asked of each holder, however few fit into a poll (SPEC C12)', async t => {
+test('each shard is asked of each replica, however few fit into a poll (SPEC C12)', async t => {
   const behind = (shards: readonly number[]): PollPage[] =>
     shards.map(shard =>
       page(shard, saved.flat().includes(shard) ? {} : { behind: true, cursor: null })
@@ -200,7 +200,7 @@ test('each shard is asked of each holder, however few fit into a poll (SPEC C12)
   t.deepEqual([...new Set(resets)].sort((a, b) => a - b), [0, 1, 2, 3])
 })
 
-test('while a holder waits for others no shard starts over (SPEC C12)', async t => {
+test('while a replica waits for others no shard starts over (SPEC C12)', async t => {
   const behind = whole({ behind: true, cursor: null })
   const waits = whole({ behind: true, unproven: true, cursor: null })
   const { reader, wait, saved } = reading([behind, waits, behind, waits, behind, behind, whole()])
@@ -212,7 +212,7 @@ test('while a holder waits for others no shard starts over (SPEC C12)', async t 
   t.is((await reader.read(10)).resets.length, 4, 'neither of them waits any more')
 })
 
-test('two holders that are behind in one shard mean a pause every time (SPEC C12)', async t => {
+test('two replicas that are behind in one shard mean a pause every time (SPEC C12)', async t => {
   const behind = [page(0, { behind: true, cursor: null }), page(1), page(2), page(3)]
   const { reader, asked } = reading([behind, behind, behind])
   for (let i = 0; i < 3; i++) {
@@ -236,7 +236,7 @@ test('cursors that moved since the last commit are those to commit', async t => 
   t.deepEqual(reader.uncommitted().map(([shard]) => shard), [1])
 })
 
-test('that all holders are behind is said once, and why it starts over (SPEC C13)', async t => {
+test('that all replicas are behind is said once, and why it starts over (SPEC C13)', async t => {
   const behind = [page(0, { behind: true, cursor: null }), page(1), page(2), page(3)]
   const { reader, scope, events, wait } = reading([behind, behind, behind, behind, whole()])
   const of = { cache: 'prices', consumerGroup: 'test' }
@@ -297,7 +297,7 @@ test('errors that trying again mends are kept for the status (SPEC C13)', async 
   })
 })
 
-test('a reset is told again by the next consumer of the group (SPEC C11)', async t => {
+test('a reset is reported again by the next consumer of the group (SPEC C11)', async t => {
   const { reader } = reading([whole()])
   reader.resume(2, encodeCursor(startOf(2, 1)))
   reader.resume(3, encodeCursor(startOf(3, 0)))
@@ -314,7 +314,7 @@ test('a start counts before it is told, whoever else started over (SPEC C11)', a
   t.deepEqual(saved, [[1], [1]])
 })
 
-test('a commit that does not count is told, and the next one does (SPEC C3, C11)', async t => {
+test('a commit that does not count is reported, and the next one does (SPEC C3, C11)', async t => {
   const seen = new Map([[7, 5]])
   const cursor = encodeCursor({ ...startOf(1), seen, readDependency: seen })
   const { reader, positions, events } = reading([[page(0), page(1, { cursor }), page(2), page(3)], [
@@ -340,7 +340,7 @@ test('a commit that does not count is told, and the next one does (SPEC C3, C11)
   t.is(decodeCursor(next as Uint8Array, 1, limits).generation, 3)
 })
 
-test('patience is time in which holders were asked (SPEC C12)', async t => {
+test('patience is time in which replicas were asked (SPEC C12)', async t => {
   const behind = whole({ behind: true, cursor: null })
   const { reader, wait, events } = reading(shards =>
     behind.filter(({ shard }) => shards.includes(shard))

@@ -31,7 +31,7 @@ async function withOldStore (t: ExecutionContext): Promise<Cluster> {
   return cluster
 }
 
-test('a holder that is still fetching takes no consumer group back (SPEC C8, R18)', async t => {
+test('a replica that is still fetching takes no consumer group back (SPEC C8, R18)', async t => {
   const cluster = await withOldStore(t)
   const { time, network, transports } = cluster
   const reader = await cluster.client('reader')

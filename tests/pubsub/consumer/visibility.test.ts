@@ -175,7 +175,7 @@ test('an idle consumer without nodes says so, once, and when they are back (SPEC
   await cluster.time.wait(ended)
 })
 
-test('a commit that no holder takes is told, with its shards and its error (SPEC C13)', async t => {
+test('a commit that no replica takes is reported with its shards and error (SPEC C13)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   const cache = await cluster.client('far')
   await put(cluster, ['k1'])
@@ -236,7 +236,7 @@ test('a status lists so many consumers, and how many more there are (SPEC B1)', 
   await cluster.time.wait(Promise.all(many.map(({ ended }) => ended)))
 })
 
-test('hints that the transport drops are counted, and told once a second (SPEC C13)', async t => {
+test('hints that the transport drops are counted and reported each second (SPEC C13)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   const transport = cluster.transports.get('a')
   if (transport === undefined) throw new Error('a has no transport')

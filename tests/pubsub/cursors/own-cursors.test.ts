@@ -99,7 +99,7 @@ test('a cursor from before a dropped delete is reset until one behind that is ke
   t.deepEqual([keysOf(rest).length, rest.flatMap(({ resets }) => resets)], [89, []])
 })
 
-test('a cursor keeps the shards that have no holder yet (SPEC C22)', async t => {
+test('a cursor keeps the shards that have no replica yet (SPEC C22)', async t => {
   const { cluster, cache } = await filled(t, { replicas: 1 })
   const from = lastCursor(await read(cluster, cache, {}))
   const news = await fill(cluster, cache, 'new', 50)

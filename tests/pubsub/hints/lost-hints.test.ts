@@ -9,7 +9,7 @@ import { Positions } from '../../../pubsub/consumer/positions.js'
 import { LostHints } from '../../../pubsub/consumer/change-watch.js'
 import type { Router } from '../../../replication/membership/router.js'
 
-/** Two placement groups, held by a and b, of which each look finds that something is new there. */
+/** Two placement groups, held by a and b, of which each check finds that something is new there. */
 function looking (answer: (replica: string, groups: readonly number[]) => Promise<unknown>) {
   const topology = new Topology({ shards: 2, groups: 2 })
   const positions = new Positions(topology, limits)
@@ -38,23 +38,23 @@ function looking (answer: (replica: string, groups: readonly number[]) => Promis
 
 const news = (groups: readonly number[]) => groups.map(group => [group, 'another'])
 
-test('the shards of a holder that cannot be asked are read, at another one (SPEC C6)', async t => {
+test('the shards of a replica that cannot be asked are read, at another one (SPEC C6)', async t => {
   const { lost, positions, asked } = looking(async (replica, groups) => {
     if (replica === 'a') throw new UnavailableError('a is away')
     return news(groups)
   })
-  await lost.look()
+  await lost.check()
   t.deepEqual(asked, [])
-  await t.throwsAsync(lost.look(), { message: 'a is away' })
+  await t.throwsAsync(lost.check(), { message: 'a is away' })
   t.deepEqual(new Set(positions.dirty()), new Set([0, 1]))
 })
 
-test('a holder that does not answer holds up no look at the others (SPEC C6)', async t => {
+test('a replica that does not answer holds up no check of the others (SPEC C6)', async t => {
   const { lost, positions, asked } = looking((replica, groups) =>
     replica === 'a' ? new Promise(() => {}) : Promise.resolve(news(groups))
   )
   for (let i = 0; i < 4; i++) {
-    void lost.look()
+    void lost.check()
     await new Promise(resolve => setImmediate(resolve))
   }
   t.deepEqual(asked, ['a', 'b', 'b'])

@@ -6,7 +6,7 @@ import type { Cache } from '../../../node/cache/cache.js'
 import { CACHE } from '../../support/cluster.js'
 import { Members } from './members.js'
 
-/** With the beat that tells of the move, it stays below the failure timeout. */
+/** With the beat that reports the move, it stays below the failure timeout. */
 const SLOW_MS = 2000
 
 type Begin = (group: Members, cache: Cache, take: (change: Change) => void) => () => unknown
@@ -104,7 +104,7 @@ test('a Source that loses shards while it loads says that it is caught up (SPEC 
   }
 })
 
-test('the resets of empty shards are told where all others leave (SPEC C11)', async t => {
+test('the resets of empty shards are reported where all others leave (SPEC C11)', async t => {
   const timing = { collectIntervalMs: 500, tombstoneMinAgeMs: 0, tombstoneMaxAgeMs: 1500 }
   // The hand-over has to come before the last poll, which has to be of shards that leave.
   for (const [seed, joinMs] of [[5, 2150], [6, 2280], [7, 2410]] as const) {

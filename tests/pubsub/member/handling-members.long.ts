@@ -114,7 +114,7 @@ test('a member that is replaced begins no more calls, and ends (SPEC C24, C29)',
   t.true(calls - before <= 4, `${calls - before} calls`)
 })
 
-test('a shard that comes back is read anew, not from old batches (SPEC C29)', async t => {
+test('a shard that comes back is read again, not from old batches (SPEC C29)', async t => {
   const group = await Members.start(t)
   const [keys, cache] = [await group.write('k', 40), await group.client('m1')]
   const copy = new Map<string, unknown>()

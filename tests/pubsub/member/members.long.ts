@@ -127,7 +127,7 @@ test('the commit of a member that was too slow to hand over is refused (SPEC C25
   t.deepEqual(seen.filter(isCommitted), [])
 })
 
-test('a member that holders refuse gets a later term, and goes on (SPEC C25)', async t => {
+test('a member that replicas refuse gets a later term, and goes on (SPEC C25)', async t => {
   const group = await Members.start(t)
   await group.join('m1')
   await group.untilShares(['m1'], [16])

@@ -3,7 +3,7 @@ import test from 'ava'
 import { Members } from './members.js'
 
 for (const aheadMs of [0, 20_000]) {
-  test(`members begin together after a forgetting dated ${aheadMs} ms on (SPEC C23)`, async t => {
+  test(`members begin together after a forgetting ${aheadMs} ms ahead (SPEC C23)`, async t => {
     const group = await Members.start(t)
     group.time.setWrong('admin', aheadMs)
     const admin = await group.client('admin')

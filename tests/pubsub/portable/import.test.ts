@@ -120,7 +120,7 @@ for (const form of [1, 2]) {
   })
 }
 
-test('a counter that is there counts once, and a difference is told (SPEC I6)', async t => {
+test('a counter that is there counts once, and a difference is reported (SPEC I6)', async t => {
   const { time, cache, exported } = await side(t, {})
   await time.wait(
     Promise.all(['same', 'more'].map(key => cache.increment(key, 'n', 5, { ack: 2 })))
@@ -188,7 +188,7 @@ test('an import ends at an item that cannot be, and goes on by key (SPEC I6)', a
   })
 })
 
-test('an import outlives lost messages and a holder, and is in the stores (SPEC I6)', async t => {
+test('an import outlives lost messages and a replica, and is in the stores (SPEC I6)', async t => {
   const { from, to } = await twoSides(t, { faults: { loss: 0.03, duplicate: 0.1 } })
   let batches = 0
   const onStored = (): void => {
@@ -222,7 +222,7 @@ async function importCutOff (t: ExecutionContext, fromMs: number, toMs: number) 
   return await time.wait(cache.import(await from.exported(), { onStored }))
 }
 
-test('a holder that waits for a dead one does not use up the attempts of an import', async t => {
+test('a replica that waits for a dead one does not use up the attempts of an import', async t => {
   await t.notThrowsAsync(importCutOff(t, 2000, 22_000))
 })
 
@@ -352,7 +352,7 @@ test('a damaged line is not imported (SPEC I6)', async t => {
   t.is((await to.time.wait(to.cache.import(await all(readExport(file))))).entries, KEYS.length)
 })
 
-test('an import tells up to when an export of form 1 lacks deletes (SPEC I6)', async t => {
+test('an import reports up to when an export of form 1 lacks deletes (SPEC I6)', async t => {
   const { time, cache } = await side(t, {})
   const items = [{ millpondExport: 1, cache: 'c', groups: [] }, {
     end: 0,

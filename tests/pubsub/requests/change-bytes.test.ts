@@ -58,7 +58,7 @@ test('a record of many writes may have more fields than one write', t => {
   t.deepEqual(change?.fields, fields)
 })
 
-test('bytes that no holder could have sent are refused, wherever they are cut or changed', t => {
+test('bytes that no replica could have sent are refused, wherever they are cut or changed', t => {
   const bytes = encodeChanges([whole('a', 5, { n: 1, s: 'text' }), {
     ...whole('b', 6, { n: 2 }),
     changed: ['n', 'x']

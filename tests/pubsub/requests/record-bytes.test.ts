@@ -26,7 +26,7 @@ test('a key without a record is undefined among those that have one', t => {
   t.true(Object.isFrozen(first))
 })
 
-test('an answer that no holder could have sent is refused', t => {
+test('an answer that no replica could have sent is refused', t => {
   const refused = { code: 'ENVELOPE_REFUSED', message: /cannot be read/ }
   const rows = encodeRows([rowOf({ price: 1 })])
   t.throws(() => decodeRows(encodeRows([]), 1, limits), refused, 'no record at all')

@@ -4,7 +4,7 @@ import { startCold } from '../../storage/spilling/cold-cluster.js'
 import { CACHE, Cluster, startCluster } from '../../support/cluster.js'
 import { fill } from '../cursors/reading.js'
 
-test('a read after a cursor waits for a holder that has the write (SPEC C32)', async t => {
+test('a read after a cursor waits for a replica that has the write (SPEC C32)', async t => {
   const cluster = await startCluster(t, ['a', 'b'])
   const [a, b, { time }] = [cluster.cache('a'), cluster.cache('b'), cluster]
   const keys = await fill(cluster, a, 'k', 50)
@@ -55,7 +55,7 @@ test('a query with a deadline names the shards that did not answer (SPEC C33)', 
   await t.throwsAsync(time.wait(cache.queryWithin({ other: 1 })), { code: 'NOT_INDEXED' })
 })
 
-test('a cursor is given while a holder is dead (SPEC C32)', async t => {
+test('a cursor is given while a replica is dead (SPEC C32)', async t => {
   const cluster = await startCluster(t, ['a', 'b'])
   const [cache, { time }] = [await cluster.client('w'), cluster]
   const keys = await fill(cluster, cache, 'k', 50)
@@ -64,7 +64,7 @@ test('a cursor is given while a holder is dead (SPEC C32)', async t => {
   t.deepEqual(await time.wait(cache.getAfter(cursor, keys)), keys.map(() => ({ n: 1 })))
 })
 
-test('no other holder stands in for the silent one that took a write (SPEC C32)', async t => {
+test('no other replica stands in for the silent one that took a write (SPEC C32)', async t => {
   const cluster = await startCluster(t, ['a', 'b'])
   const [cache, { time }] = [await cluster.client('w'), cluster]
   cluster.network.partition('a', 'b')

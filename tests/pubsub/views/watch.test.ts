@@ -121,7 +121,7 @@ test('a near cache answers after the loss of a write that it was told (SPEC C34)
   )
 })
 
-test('a watch from the start gets no fragment from an unproven holder (SPEC C31)', async t => {
+test('a watch from the start gets no fragment from an unproven replica (SPEC C31)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { shards: 1, groups: 1, replicas: 1 })
   const [cache, { time }] = [await cluster.client('w'), cluster]
   await time.wait(cache.put('k', { old: 1 }, { ack: 'durable' }))

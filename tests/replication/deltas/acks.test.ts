@@ -95,7 +95,7 @@ test('the same receiver counts once, whatever it repeats, and other groups do no
   t.is(time.pending('node'), 0)
 })
 
-test('waiters are bounded, and whoever left makes room', async t => {
+test('waiters are bounded, and whoever left frees capacity', async t => {
   const { acks, time, publish } = open()
   const waiting = Array.from(
     { length: limits.maxAckWaiters },

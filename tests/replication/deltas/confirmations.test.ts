@@ -6,7 +6,7 @@ import { subjectsOf } from '../../../replication/transport/subjects.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
-test('dropped confirmations are told once a second, and digests confirm instead', async t => {
+test('dropped confirmations are reported once a second, and digests confirm instead', async t => {
   const cluster = await startCluster(t, ['a', 'b'])
   const transport = cluster.transports.get('b')
   if (transport === undefined) throw new Error('b has no transport')
@@ -55,7 +55,7 @@ function open () {
   }
 }
 
-test('a late confirmation for an old life of a peer takes none from the new one', async t => {
+test('a late confirmation for an old incarnation takes none from the new one', async t => {
   const { time, sent, confirmations } = open()
   confirmations.send('b', 8, 0, 1)
   confirmations.send('b', 8, 1, 2)

@@ -145,7 +145,7 @@ test('a flush of the program gives way, and ends although writes go on (SPEC B13
       return !isOver()
     }
   )
-  const rest = flushes.inTurns()
+  const rest = flushes.inSlices()
   t.is(parts, 1)
   await time.wait(Promise.resolve(rest))
   t.is(flushes.dueMs, Infinity)

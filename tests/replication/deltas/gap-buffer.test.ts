@@ -3,7 +3,7 @@ import { GapBuffer } from '../../../replication/deltas/inbox.js'
 
 const [ONE, OTHER] = [{}, {}]
 
-/** With room for three of its batches. */
+/** With capacity for three of its batches. */
 function open () {
   const buffer = new GapBuffer({ maxGapBufferBytes: 35_000 })
   const keep = (position: object, ...sequences: number[]): void => {
@@ -21,7 +21,7 @@ test('the oldest batches go first, of whichever position (SPEC R3)', t => {
   t.deepEqual([kept(ONE), kept(OTHER)], [[2], [1, 2]])
 })
 
-test('batches that are dropped, or come again, give their room back', t => {
+test('batches that are dropped, or come again, give their capacity back', t => {
   const { buffer, keep, kept } = open()
   keep(ONE, 3, 1, 2, 2, 2)
   buffer.dropUpTo(ONE, 2)

@@ -105,7 +105,7 @@ test('batches behind a gap do not count across one that is lacking or not merged
   }
 })
 
-test('a delta of an heir that came behind a gap is merged from the buffer (SPEC R3, R63)', t => {
+test('a delta of a child shard behind a gap is merged from the buffer (SPEC R3, R63)', t => {
   let outcome: MergeResult = { outcome: 'gap' }
   const topology = new Topology({ shards: 8, groups: 2, history: 's' })
   const { inbox, receive, confirmed } = open(() => outcome, topology)
@@ -162,7 +162,7 @@ test('a batch of a group that is not held is passed over', t => {
   t.deepEqual(missing, [])
 })
 
-test('a new life of a peer starts a new count', t => {
+test('a new incarnation of a peer starts a new count', t => {
   const { inbox, receive, confirmed } = open()
   receive(0, batch(1))
   receive(0, { ...batch(1), incarnation: 8 })
@@ -170,7 +170,7 @@ test('a new life of a peer starts a new count', t => {
   t.is(inbox.lag, 0)
 })
 
-test('a late batch of an old life of a peer leaves the positions of the new one (SPEC R3)', t => {
+test('a late batch of an old incarnation leaves the positions of the new one (SPEC R3)', t => {
   const { inbox, receive, confirmed } = open()
   const late = { ...batch(90), incarnation: 6 }
   receive(0, batch(1))

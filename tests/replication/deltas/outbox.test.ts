@@ -106,7 +106,7 @@ test('a writer whose write changed nothing is confirmed all the same (SPEC K1)',
   t.true(outbox.isEmpty)
 })
 
-test('the batches of one flush share a message to each peer, as far as it has room', t => {
+test('the batches of one flush share a message to each peer, as far as it has capacity', t => {
   const { outbox, sent, messages } = open({ b: [0, 1], c: [1] })
   for (const shard of [0, 1]) outbox.addDelta(shard, Uint8Array.of(1))
   outbox.publish()

@@ -53,7 +53,7 @@ test('one wait for the store serves all that asked before it, and the next all s
   t.is(waits.length, 3)
 })
 
-test('a late wish of an old life of a peer takes none from the new one', async t => {
+test('a late wish of an old incarnation of a peer takes none from the new one', async t => {
   const { waits, confirmations, take } = open()
   confirmations.want('c', 9, 0, 1)
   confirmations.want('b', 8, 0, 1)
@@ -64,7 +64,7 @@ test('a late wish of an old life of a peer takes none from the new one', async t
   t.deepEqual(await take(), ['b 8 0 1', 'b 7 0 90'])
 })
 
-test('while the store fails, lives that were followed by others are forgotten', async t => {
+test('while the store fails, incarnations that were followed by others are forgotten', async t => {
   const { time, waits, confirmations, take, members } = open()
   confirmations.want('b', 7, 0, 1)
   confirmations.want('c', 9, 0, 1)

@@ -41,7 +41,7 @@ const kind = (what: string, more: Partial<RequestKind> = {}): RequestKind => ({
   ...more
 })
 
-test('a question is answered, large or small, whatever the order and number of parts', async t => {
+test('a request is answered, large or small, whatever the order and number of parts', async t => {
   const { a, b, time, network } = pair(t, 2000)
   b.serve('ask', value => ({ echo: value }))
   network.setFaults({ duplicate: 0.3, reorder: 0.5, delayMs: [0, 5] })
@@ -53,7 +53,7 @@ test('a question is answered, large or small, whatever the order and number of p
   }
 })
 
-test('a question without an answer fails in time, and a late answer harms nobody', async t => {
+test('a request without an answer fails in time, and a late answer harms nobody', async t => {
   const { a, b, time } = pair(t)
   b.serve('slow', () =>
     new Promise(resolve => {
@@ -67,7 +67,7 @@ test('a question without an answer fails in time, and a late answer harms nobody
   t.is(await time.wait(a.request('slow', 1, 400, kind('slow'))), 'late')
 })
 
-test('a question that was not taken fails at once, though it has reminders', async t => {
+test('a request that was not taken fails at once, though it has reminders', async t => {
   const { a, b, time } = pair(t)
   b.serve('ask', () => {
     throw new BusyError('full')
@@ -77,7 +77,7 @@ test('a question that was not taken fails at once, though it has reminders', asy
   t.true(time.ports('a').clock.monotonicMs() < 1000)
 })
 
-test('a patient question waits for as long as parts of its answer come', async t => {
+test('a patient request waits for as long as parts of its answer come', async t => {
   const { a, network, time } = pair(t)
   const slow = network.connect('slow')
   const { timers } = time.ports('slow')
@@ -102,7 +102,7 @@ test('an answer that is too large to travel is an error at once, here and there'
   t.deepEqual(events.map(({ type }) => type), ['handler-failed'])
 })
 
-test('a question that nobody listens for fails at once', async t => {
+test('a request that nobody listens for fails at once', async t => {
   const { a, time } = pair(t)
   const startMs = time.nowMs
   await t.throwsAsync(time.wait(a.request('nobody', 1, 10_000, kind('nobody'))), {
@@ -139,7 +139,7 @@ test('a refusal carries its code, its message, any change made and whether to re
   t.deepEqual(events.map(({ type }) => type), ['handler-failed'])
 })
 
-test('a question with a reminder may have changed something, though nobody listens', async t => {
+test('a request with a reminder may have changed something, though nobody listens', async t => {
   const { a, b, time } = pair(t)
   let asked = 0
   const served = b.serve('once', () => {
@@ -171,7 +171,7 @@ function serveLossily (b: Messenger): { readonly heard: unknown[] } {
   return { heard }
 }
 
-test('a question that did not arrive is sent again as soon as a reminder finds that', async t => {
+test('a request that did not arrive is sent again as soon as a reminder finds that', async t => {
   const { a, b, time } = pair(t)
   const { heard } = serveLossily(b)
   const retryMessage = (isMissing: boolean): string => isMissing ? 'whole' : 'reminder'
@@ -180,7 +180,7 @@ test('a question that did not arrive is sent again as soon as a reminder finds t
   t.deepEqual(heard, ['whole', 'reminder', 'whole'])
 })
 
-test('a node that never has the question is sent it once for each reminder', async t => {
+test('a node that never has the request is sent it once for each reminder', async t => {
   const { a, b, time } = pair(t)
   let messages = 0
   b.serve('broken', () => {
@@ -192,7 +192,7 @@ test('a node that never has the question is sent it once for each reminder', asy
   t.true(messages > 3 && messages < 10, `${messages}`)
 })
 
-test('a question that nobody needs any more is not sent again, though it is missing', async t => {
+test('a request that nobody needs any more is not sent again, though it is missing', async t => {
   const { a, b, time } = pair(t)
   const { heard } = serveLossily(b)
   const retryMessage = (isMissing: boolean): unknown => isMissing ? undefined : 'reminder'
@@ -201,7 +201,7 @@ test('a question that nobody needs any more is not sent again, though it is miss
   t.deepEqual(heard, ['whole', 'reminder'])
 })
 
-test('the answer to a question that was only late counts, though it was sent again', async t => {
+test('the answer to a request that was only late counts, though it was sent again', async t => {
   const { a, b, time } = pair(t)
   let answer = (_: string): void => {}
   let messages = 0
@@ -220,7 +220,7 @@ test('the answer to a question that was only late counts, though it was sent aga
   t.is(await time.wait(asked), 'taken')
 })
 
-test('a question while disconnected fails at once', async t => {
+test('a request while disconnected fails at once', async t => {
   const { a, b, time, network } = pair(t)
   b.serve('ask', () => 1)
   network.disconnect('a')
@@ -229,7 +229,7 @@ test('a question while disconnected fails at once', async t => {
   t.is(await time.wait(a.request('ask', 1, 1000, kind('ask'))), 1)
 })
 
-test('a question fails when the node asked leaves, and others wait on (SPEC K2)', async t => {
+test('a request fails when the node asked leaves, and others wait on (SPEC K2)', async t => {
   const { a, b, time } = pair(t)
   b.serve('never', () => new Promise(() => {}))
   const failed = t.throwsAsync(a.request('never', 1, 60_000, kind('never', { node: 'b' })), {
@@ -257,7 +257,7 @@ test('what waits for an answer fails when the connection is lost (SPEC K2)', asy
   t.is(time.pending('a'), 0)
 })
 
-test('a question that changes nothing says so, however it ends (SPEC K2)', async t => {
+test('a request that changes nothing says so, however it ends (SPEC K2)', async t => {
   const { a, b, time, network } = pair(t)
   b.serve('never', () => new Promise(() => {}))
   for (const changes of [true, false]) {

@@ -1,4 +1,4 @@
-/** Answers leave whole, also where there is no room for them at once. */
+/** Answers leave whole, also where there is no capacity for them at once. */
 import test from 'ava'
 import { ConnectionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
@@ -56,7 +56,7 @@ function connection (capacity: number) {
 const parts = (...bytes: number[]): Uint8Array[] => bytes.map(size => new Uint8Array(size))
 const turn = (): Promise<void> => new Promise(resolve => setImmediate(resolve))
 
-test('an answer larger than the room of a connection arrives whole (SPEC R26)', async t => {
+test('an answer larger than the capacity of a connection arrives whole (SPEC R26)', async t => {
   const { lane, sent, givenUp, flushes } = connection(12)
   lane.send('a', parts(8, 8, 8))
   lane.send('b', parts(8))

@@ -7,7 +7,7 @@ const CAPACITY = { maxItemsPerRequest: 4, maxDiffReplyBytes: 100 }
 const listOf = (...sizes: number[]): Array<[shard: number, cursor: Uint8Array]> =>
   sizes.map((size, shard) => [shard, new Uint8Array(size)])
 
-test('cursors of many process lives go in more questions than small ones (SPEC R1)', t => {
+test('cursors of many incarnations go in more requests than small ones (SPEC R1)', t => {
   const sizes = (...list: number[]) =>
     splitIntoRequests(listOf(...list), CAPACITY).map(some => some.map(([, { length }]) => length))
   t.deepEqual(sizes(1, 1, 1, 1, 1), [[1, 1, 1, 1], [1]])

@@ -22,7 +22,7 @@ const CONSUMER_GROUPS = 7
 
 type Covers = Extract<PeerRequest, { op: 'covers' }>
 
-test('however many cursors a group has, each question names a few (SPEC R7)', async t => {
+test('however many cursors a group has, each request names a few (SPEC R7)', async t => {
   const cursors = new CommittedCursors({ limits, onMoved: () => {}, onEvent: () => {} })
   for (let shard = 0; shard < SHARDS; shard++) {
     for (let i = 0; i < CONSUMER_GROUPS; i++) cursors.commit(`g${i}`, startOf(shard))

@@ -15,7 +15,7 @@ test('a cold shard takes the diffs of another region, and stays cold (SPEC R51, 
   for (let round = 0; round < 3; round++) {
     await world.fill('us1', `new${round}-`, 5)
     await world.time.advance(200)
-    // A claim needs a look at its record.
+    // A field state needs a read of its record.
     await world.time.wait(world.cache('us1').increment('sums', 'n'))
     await world.time.advance(200)
   }

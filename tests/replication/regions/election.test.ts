@@ -54,7 +54,7 @@ test('a forwarder whose store hangs gives way until it answers (SPEC R51)', asyn
   t.deepEqual(forwarded(), before)
 })
 
-test('one old holder forwards while all owners are new and still fetch (SPEC R51)', async t => {
+test('one old replica forwards while all owners are new and still fetch (SPEC R51)', async t => {
   const world = new World(t, TWO, { groups: 1 })
   await Promise.all(['eu1', 'us1', 'us2'].map(name => world.run(name)))
   await world.untilSame()

@@ -48,7 +48,7 @@ test('a region whose time is far ahead ends no record of another (SPEC R56)', as
   )
 })
 
-test('deletes that a region dated ahead stop no write elsewhere (SPEC R56)', async t => {
+test('deletes that a region timestamped ahead stop no write elsewhere (SPEC R56)', async t => {
   const world = await World.of(t, TWO, {
     shards: 1,
     groups: 1,
@@ -141,7 +141,7 @@ test('a node may send to its regions in its own name only (SPEC R57)', t => {
   t.deepEqual(ofRegions(['admin']), [[], []])
 })
 
-test('an answer goes back over the link of its question only (SPEC R57)', t => {
+test('an answer goes back over the link of its request only (SPEC R57)', t => {
   const inboxes = ['mpr.us.eu.a.c.1.c0', 'mpr.ap.eu.a.c.1.c0', 'mpr.us.eu.o.c', 'mp.eu.hb.a',
     '_IN.x']
   const allowed = (subject: string) => inboxes.filter(inbox => mayAnswerOn(inbox, subject))

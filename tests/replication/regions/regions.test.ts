@@ -108,7 +108,7 @@ for (const isForced of [false, true]) {
   })
 }
 
-test('one region takes ended lives over, and its eras reset no other (SPEC R54)', async t => {
+test('one region compacts ended writers, and its summaries reset no other (SPEC R54)', async t => {
   const limits = limitsWith({ maxEndedIncarnations: 1, membersPerEra: 2 })
   const world = await World.of(t, TWO, { timing: COLLECTING, limits, shards: 1, groups: 1 }, 1)
   for (let incarnation = 0; incarnation < 8; incarnation++) {

@@ -110,7 +110,7 @@ test.serial('a region that lacks two splits is told to make each (SPEC R56)', as
 })
 
 for (const [what, config] of [['resident', {}], ['cold', COLD]] as const) {
-  test.serial(`heirs of ${what} shards cross before they are made (SPEC R56, R61)`, async t => {
+  test.serial(`children of ${what} shards cross before they are made (SPEC R56, R61)`, async t => {
     t.teardown(patch(ParentSweep.prototype, 'start', () => () => {}))
     const world = new World(t, TWO, {})
     await Promise.all([world.run('eu1', config), world.run('us1', config)])
@@ -130,7 +130,7 @@ for (const [what, config] of [['resident', {}], ['cold', COLD]] as const) {
   })
 }
 
-test.serial('a cold parent with nothing to send takes a diff of its heir (SPEC R56)', async t => {
+test.serial('a cold parent with nothing to send takes a diff of its child (SPEC R56)', async t => {
   t.teardown(patch(ParentSweep.prototype, 'start', () => () => {}))
   const world = new World(t, TWO, {})
   await Promise.all([world.run('eu1', COLD), world.run('us1')])

@@ -81,7 +81,7 @@ function fetcher (phase: string | undefined, horizonOfPeers?: Horizon) {
   return { time, exchange, sentWhole, applied }
 }
 
-test('holders that are asked at once send a syncing shard whole only once (SPEC R3)', async t => {
+test('replicas that are asked at once send a syncing shard whole only once (SPEC R3)', async t => {
   const { time, exchange, sentWhole } = fetcher('syncing')
   const fetched: string[] = []
   const asked = [['b', [0]], ['c', [0, 1]], ['d', [0, 1]]] as const
@@ -96,7 +96,7 @@ test('holders that are asked at once send a syncing shard whole only once (SPEC 
   t.deepEqual(fetched.sort(), ['0 of b', '0 of c', '0 of d', '1 of c', '1 of d'])
 })
 
-test('a silent holder keeps others from a shard for the time of a request (SPEC R3)', async t => {
+test('a silent replica keeps others from a shard for the time of a request (SPEC R3)', async t => {
   const { time, exchange, sentWhole } = fetcher('syncing')
   void exchange.exchange('silent', [0])
   await time.wait(exchange.exchange('c', [0, 1]))
@@ -118,21 +118,21 @@ test('a shard whose answer is here stays taken until it is merged (SPEC R3)', as
   t.deepEqual([asked.isTaken(0), asked.isTaken(1)], [false, false])
 })
 
-test('the repair of a group that is ready waits for no other holder (SPEC R3)', async t => {
+test('the repair of a group that is ready waits for no other replica (SPEC R3)', async t => {
   const { time, exchange } = fetcher('ready')
   void exchange.exchange('silent', [0])
   await time.wait(exchange.exchange('c', [0]))
   t.is(time.nowMs, ROUND_TRIP_MS)
 })
 
-test('a stray waits for no silent holder: owners may lack its writes (SPEC R3)', async t => {
+test('a stray waits for no silent replica: owners may lack its writes (SPEC R3)', async t => {
   const { time, exchange } = fetcher('stray')
   void exchange.exchange('silent', [1])
   await time.wait(exchange.exchange('c', [1]))
   t.is(time.nowMs, ROUND_TRIP_MS)
 })
 
-test('no holder is asked for the shards of a group that was given up (SPEC R19)', async t => {
+test('no replica is asked for the shards of a group that was given up (SPEC R19)', async t => {
   const { time, exchange, sentWhole } = fetcher(undefined)
   await time.wait(exchange.exchange('b', [0, 1], () => t.fail('it was not fetched')))
   t.deepEqual(sentWhole, [])

@@ -46,14 +46,14 @@ function replicas () {
   return { missing, silent, resting, asked, failed, whole }
 }
 
-test('batches that are missing are fetched from each holder before a group is whole', async t => {
+test('batches that are missing are fetched from each replica before a group is whole', async t => {
   const { missing, asked, whole } = replicas()
   t.deepEqual([await whole(), asked], [[1, 2], []])
   missing.set('a 1', SOME).set('b 2', { state: 'unknown' }).set('b 1', SOME)
   t.deepEqual([await whole(), asked], [[1, 2], ['a 1', 'b 1,2']])
 })
 
-test('a group waits for a holder that does not answer while it is patient', async t => {
+test('a group waits for a replica that does not answer while it is patient', async t => {
   const { missing, silent, failed, asked, whole } = replicas()
   missing.set('a 1', SOME)
   silent.add('a')
@@ -62,14 +62,14 @@ test('a group waits for a holder that does not answer while it is patient', asyn
   t.deepEqual(await whole(group => group !== 1), [1, 2])
 })
 
-test('a holder whose batches are refused here holds nothing up', async t => {
+test('a replica whose batches are refused here holds nothing up', async t => {
   const { missing, resting, asked, whole } = replicas()
   missing.set('a 1', SOME)
   resting.add('a 1')
   t.deepEqual([await whole(), asked], [[1, 2], []])
 })
 
-test('a holder that always has more is asked a bounded number of times', async t => {
+test('a replica that always has more is asked a bounded number of times', async t => {
   const { missing, asked, whole } = replicas()
   missing.delete = () => false
   missing.set('a 1', SOME)
@@ -77,7 +77,7 @@ test('a holder that always has more is asked a bounded number of times', async t
   t.is(asked.length, limits.maxCatchUpRounds)
 })
 
-test('no holder is asked only when another one has answered (SPEC R20)', async t => {
+test('no replica is asked only when another one has answered (SPEC R20)', async t => {
   const { missing, asked, whole } = replicas()
   missing.set('a 1', SOME).set('b 1', SOME)
   const caughtUp = whole()

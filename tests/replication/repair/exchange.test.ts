@@ -16,7 +16,7 @@ import { CursorFetch, type CursorFetchParts } from '../../../replication/repair/
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
-/** A context whose clock goes on by a whole turn with every look at it. */
+/** A context whose clock goes on by a whole time slice each time it is read. */
 function contextOf (): CacheContext {
   let nowMs = 0
   return {
@@ -67,7 +67,7 @@ test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)
   t.deepEqual(caughtUp, [1])
 })
 
-/** Closes an exchange at the third of four diffs of this size. Only life 1 is listed here. */
+/** Closes an exchange at the third of four diffs of this size. Only incarnation 1 is listed. */
 async function merging (bytes: number, retired: Array<[life: number, end: number]> = []) {
   let walks = 0
   const [merged, failed]: [number[], number[]] = [[], []]
@@ -139,7 +139,7 @@ test('small diffs share a turn: a busy node has few of them', async t => {
   t.like(await merging(100), { merged: { length: 3 }, failed: { length: 1 }, turns: 0 })
 })
 
-test('a life that both have retired costs no turn, and no walk of a shard (SPEC B6)', async t => {
+test('an incarnation that both have retired costs no walk of a shard (SPEC B6)', async t => {
   t.like(await merging(100, [[2, 5]]), { turns: 0, walks: 0 })
   const { turns, walks } = await merging(100, [[2, 5], [1, 5]])
   t.is(walks, 2, 'the third merge closes it')

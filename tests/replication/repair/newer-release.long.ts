@@ -92,7 +92,7 @@ async function open (t: ExecutionContext) {
   }
 }
 
-test('a shard that cannot be read is told of once a minute, whatever is written', async t => {
+test('a shard that cannot be read is reported once a minute, whatever is written', async t => {
   const { time, write, told, older, newer, price } = await open(t)
   for (let i = 0; i < 240; i++) {
     write()
@@ -139,7 +139,7 @@ test('repair rests on both sides while nothing is written (SPEC R5)', async t =>
   t.true(perMinute < 60, `${perMinute} questions a minute`)
 })
 
-test('other shards of the placement group go on, and their gaps are mended at once', async t => {
+test('other shards of the placement group go on, and their gaps are repaired at once', async t => {
   const { time, write, newer, older } = await open(t)
   write()
   await time.advance(5000)

@@ -89,7 +89,7 @@ for (const [host, least, most] of [['other', 19, 23], ['same', 0, 2]] as const) 
 }
 
 for (const narrow of ['limit', 'link'] as const) {
-  test(`a holder that is slow by its ${narrow} is waited for to the end (SPEC R25)`, async t => {
+  test(`a replica that is slow by its ${narrow} is waited for to the end (SPEC R25)`, async t => {
     const cluster = await startCluster(t, ['new'], { shards: 1, groups: 1 })
     await fill(cluster, 30, 'k', 'new')
     await cluster.close('new')
@@ -102,7 +102,7 @@ for (const narrow of ['limit', 'link'] as const) {
   })
 }
 
-test('a holder that fetches only what it refuses holds nothing up for ever (SPEC R25)', async t => {
+test('a replica that fetches only what it refuses blocks nothing for ever (SPEC R25)', async t => {
   const cluster = await startCluster(t, ['new'], { shards: 8, groups: 4 })
   await fill(cluster, 30, 'k', 'new')
   await cluster.close('new')
@@ -186,7 +186,7 @@ test('a node that leaves hands over in time, whatever the limit (SPEC R43)', asy
   t.is(status()?.records, 2400)
 })
 
-test('after a cut the limit does not keep a group without a proven holder (SPEC R43)', async t => {
+test('after a cut the limit leaves no group without an in-sync replica (SPEC R43)', async t => {
   const cluster = new Cluster(t)
   await Promise.all(['a', 'b'].map(name => cluster.startNode(name, PER_PEER)))
   await cluster.untilSettled()
@@ -202,7 +202,7 @@ test('after a cut the limit does not keep a group without a proven holder (SPEC 
   t.is(cluster.node('a').status().caches[CACHE]?.records, 1600)
 })
 
-test('a node closes, and a peer dies, while questions wait (SPEC R42)', async t => {
+test('a node closes, and a peer dies, while requests wait (SPEC R42)', async t => {
   const cluster = await holding(t, ['a', 'b'], { replicas: 3 })
   const { untilReady, status } = await join(cluster)
   await cluster.time.advance(2000)

@@ -94,7 +94,7 @@ test('a shard that no longer refuses catches up after the rest (SPEC R14)', asyn
   t.is(refuser.replicator.inbox.lag, 0)
 })
 
-test('a gap in a neighbour of a shard that refuses is mended at once (SPEC R14)', async t => {
+test('a gap in a neighbour of a shard that refuses is repaired at once (SPEC R14)', async t => {
   const { time, writer, refuser, told } = await open(t)
   await writer.put(KEY, 1)
   await time.advance(5000)

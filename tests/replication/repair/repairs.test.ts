@@ -38,7 +38,7 @@ async function repairing (
       }
     },
     inbox: {
-      judged: () => undefined,
+      applied: () => undefined,
       hasBuffered: () => false,
       missing: () => ({ state: 'from', sequence: 3, batches: 50 })
     },
@@ -57,7 +57,7 @@ async function repairing (
     shards: { stateVector: (shard: number) => new Map(shard === 2 ? [[7, 1]] : []) },
     rest: { isGroupInBackoff: () => false },
     digests: { repairFailed: () => {} },
-    turns: new PeerOrder(NOBODY_NEAR, { phase: () => 'ready' })
+    peerOrder: new PeerOrder(NOBODY_NEAR, { phase: () => 'ready' })
   } as unknown as RepairSchedulerParts)
   repairs.missing('b', 1)
   repairs.missing('b', 2, true) // a writer waits, and its turn may be far away
@@ -103,7 +103,7 @@ async function mergedByTurn (bytes: number): Promise<number[]> {
     held: { phase: () => 'ready' },
     client: { life: (id: string) => ({ id, incarnation: 7 }) },
     inbox: {
-      judged: () => undefined,
+      applied: () => undefined,
       hasBuffered: () => true,
       bufferedBytes: () => bytes,
       missing: () => ({ state: 'none' }),

@@ -6,12 +6,12 @@ import type { RoundComparison } from '../../../replication/repair/sketch-round.j
 export function scriptedExchange (context: CacheContext, parts: ExchangeParts): Exchange {
   return new Exchange(context, {
     ...parts,
-    tally: { spent: () => {}, round: () => {} },
+    counters: { spent: () => {}, round: () => {} },
     inbox: Object.assign(parts.inbox, { missing: () => ({ state: 'none' }) })
   })
 }
 
-/** A round in which the peer is proven in these placement groups, and these shards differ. */
+/** A round in which the peer is in sync in these placement groups, and these shards differ. */
 export function roundOf (groups: readonly number[], shards: readonly number[]): RoundComparison {
   const facts = new Map(groups.map(group => [group, { sequence: 5, isProven: true }]))
   return { facts, shards, unlike: shards, left: [] }

@@ -77,18 +77,18 @@ for (const [title, afterMs, incarnation, requests] of RETURNS) {
   })
 }
 
-test('of two holders that are asked at once, one sends the shard (SPEC R28)', async t => {
+test('of two replicas that are asked at once, one sends the shard (SPEC R28)', async t => {
   const { time, ends, fetch } = pair()
   t.deepEqual(await time.wait(Promise.all([fetch(1), fetch(3)])), ['fetched', 'waited'])
   t.is(ends.requests, RECORDS)
 })
 
-test('a holder that stalls does not keep the shard from another (SPEC R28)', async t => {
+test('a replica that stalls does not keep the shard from another (SPEC R28)', async t => {
   const { time, fetch } = pair(request => request === 1 && new Promise(() => {}))
   t.is(await time.wait(Promise.race([fetch(1), fetch(3)])), 'fetched')
 })
 
-test('kept blocks outlast an attempt at another holder (SPEC R28)', async t => {
+test('kept blocks outlast an attempt at another replica (SPEC R28)', async t => {
   const { time, ends, fetch } = pair(request => loseThird(request === 4 ? 3 : request))
   for (const incarnation of [1, 3]) await t.throwsAsync(time.wait(fetch(incarnation)))
   await time.wait(fetch(1))

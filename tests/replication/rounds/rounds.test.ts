@@ -12,11 +12,11 @@ test('one shard is repaired in one trip, by the node that lacks it (SPEC R32)', 
 })
 
 test('50 shards take one round and their diffs, near the bound (SPEC R32, R33, R34)', async t => {
-  const { roundTrips, differ, figures, keys } = await apart(t)
-  const before = figures('b')
+  const { roundTrips, differ, stats, keys } = await apart(t)
+  const before = stats('b')
   await differ(50)
   t.deepEqual(roundTrips, ['symbols at a', 'pull at a'])
-  const { bytes, boundBytes, rounds, repairedShards, recent: [last] } = figures('b')
+  const { bytes, boundBytes, rounds, repairedShards, recent: [last] } = stats('b')
   t.is(rounds - before.rounds, 1)
   t.is(repairedShards['no-gap'], 50)
   t.like(last, { peer: 'a', cause: 'no-gap', shards: 50, examples: { length: 3 } })
@@ -39,7 +39,7 @@ test('where most shards differ their values travel, in bounded rounds (SPEC R32)
     maxCursorsPerCommit: 256,
     maxShardsPerCollection: Math.min(256, limits.maxShardsPerCollection)
   })
-  const { roundTrips, figures, cluster, keys, settle } = await apart(t, { limits: few })
+  const { roundTrips, stats, cluster, keys, settle } = await apart(t, { limits: few })
   const some = [...keys.values()].slice(0, 900)
   await cluster.time.wait(Promise.all(some.map(key => cluster.cache('c').put(key, FIELDS))), 'puts')
   await settle()
@@ -48,18 +48,18 @@ test('where most shards differ their values travel, in bounded rounds (SPEC R32)
     rounds.length >= 3 && rounds.every(roundTrip => roundTrip === 'values at a'),
     rounds.join()
   )
-  t.is(figures('b').repairedShards['no-gap'], 900)
+  t.is(stats('b').repairedShards['no-gap'], 900)
 })
 
 test('symbols that are too few are followed by further ones (SPEC R32)', async t => {
-  const { roundTrips, cluster, keys, replicator, figures, settle } = await apart(t, { groups: 4 })
+  const { roundTrips, cluster, keys, replicator, stats, settle } = await apart(t, { groups: 4 })
   const { topology } = replicator('a')
   const ofOneGroup = [...keys].filter(([shard]) => topology.groupOf(shard) === 3).slice(0, 15)
   const puts = ofOneGroup.map(([, key]) => [key, FIELDS] as const)
   await cluster.time.wait(cluster.cache('c').putMany(puts), 'the puts')
   await settle()
   t.deepEqual(roundTrips, ['symbols at a', 'symbols at a', 'pull at a'])
-  t.is(figures('b').repairedShards['no-gap'], 15)
+  t.is(stats('b').repairedShards['no-gap'], 15)
 })
 
 test('a round ends with values where no symbols keep up with the writes (SPEC R32)', async t => {
@@ -82,13 +82,13 @@ test('a round ends with values where no symbols keep up with the writes (SPEC R3
 })
 
 test('a node that restarts sends no state vector of an equal shard (SPEC R32)', async t => {
-  const { cluster, roundTrips, put, figures, settle } = await together(t)
+  const { cluster, roundTrips, put, stats, settle } = await together(t)
   cluster.kill('c')
   await put('a', 100)
   await cluster.time.advance(5000)
   await cluster.start('c')
   await settle()
-  const { bytes, repairedShards } = figures('c')
+  const { bytes, repairedShards } = stats('c')
   t.is(repairedShards.syncing, 100)
   t.true(bytes.vectors < 100 * 10 && bytes.sketches < SHARDS * 8, JSON.stringify(bytes))
   t.false(roundTrips.some(roundTrip => roundTrip.startsWith('takes')))
@@ -118,15 +118,15 @@ test('only the committed cursors that differ are fetched (SPEC R32, C3)', async 
 })
 
 test('a diff that comes with its round counts as fetched (SPEC R30, R34)', async t => {
-  const { replicator, figures, differ } = await apart(t)
-  const fetched = (): number => replicator('b').exchange.progress.figures.fetchedBytes
-  const before = fetched() - figures('b').bytes.diffs
+  const { replicator, stats, differ } = await apart(t)
+  const fetched = (): number => replicator('b').exchange.progress.stats.fetchedBytes
+  const before = fetched() - stats('b').bytes.diffs
   await differ(1)
-  t.is(fetched() - figures('b').bytes.diffs, before)
+  t.is(fetched() - stats('b').bytes.diffs, before)
 })
 
 test('shards count as repaired also where their round fails later (SPEC R34)', async t => {
-  const { cluster, hooks, figures, keys, settle } = await apart(t, { expect: ['repair-failed'] })
+  const { cluster, hooks, stats, keys, settle } = await apart(t, { expect: ['repair-failed'] })
   let pulls = 0
   hooks.before = ({ op }) => {
     if (op === 'pull' && ++pulls === 2) throw new BusyError('busy')
@@ -136,6 +136,6 @@ test('shards count as repaired also where their round fails later (SPEC R34)', a
   await cluster.time.wait(cluster.cache('c').putMany(puts))
   await settle()
   t.true(pulls > 2)
-  t.is(figures('b').repairedShards['no-gap'], 50)
-  t.true(figures('b').boundBytes > 50 * large.text.length)
+  t.is(stats('b').repairedShards['no-gap'], 50)
+  t.true(stats('b').boundBytes > 50 * large.text.length)
 })

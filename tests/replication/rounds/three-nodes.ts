@@ -58,13 +58,13 @@ export async function together (t: ExecutionContext, options: ClusterOptions = {
     if (transport === undefined || publish === undefined) throw new Error(`${name} does not run`)
     transport.publish = (subject, ...rest) => subjects.test(subject) || publish(subject, ...rest)
   }
-  const figures = (name: string) => replicator(name).repairStats
+  const stats = (name: string) => replicator(name).repairStats
   /** Writes at c that reach a alone, and waits until b has them. */
   const differ = async (k: number): Promise<void> => {
     await put('c', k)
     await settle()
   }
-  return { cluster, replicator, roundTrips, hooks, figures, differ, put, keys, settle, lose }
+  return { cluster, replicator, roundTrips, hooks, stats, differ, put, keys, settle, lose }
 }
 
 /** Node b hears only the heartbeats of c, and has to find the writes of c at a. */

@@ -24,7 +24,7 @@ const LIES: Record<string, Lie> = {
 }
 
 for (const [what, lie] of Object.entries(LIES)) {
-  test(`an answer with ${what} is refused whole, and told (SPEC R33)`, async t => {
+  test(`an answer with ${what} is refused whole, and reported (SPEC R33)`, async t => {
     const { cluster, replicator, hooks, differ } = await apart(t, { expect: ['repair-failed'] })
     const whole = replicator('a').shards.withRecords(0)?.encode() as Uint8Array
     hooks.after = (request, answer) => {

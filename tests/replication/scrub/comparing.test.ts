@@ -20,7 +20,7 @@ function keepWriting (cluster: Scrubbed, write: (name: string, i: number) => Pro
   return () => cluster.time.kill('writers')
 }
 
-test('damage is found and mended in a shard that is written all the time (SPEC R37)', async t => {
+test('damage is found and repaired in a shard that is written all the time (SPEC R37)', async t => {
   const timing = { scrubPeriodMs: 300 }
   const cluster = await Scrubbed.open(t, THREE, { limits: SLOW, timing })
   const stop = keepWriting(cluster, (name, i) => cluster.cache(name).put(`k${i % 4}`, { n: i }))
@@ -34,7 +34,7 @@ test('damage is found and mended in a shard that is written all the time (SPEC R
   t.like(cluster.scrubOf('a'), { partlyComparedShards: 0, uncomparedShards: 0 })
 })
 
-test('the status tells of a shard with too many writes to be compared (SPEC R37)', async t => {
+test('the status reports a shard with too many writes to be compared (SPEC R37)', async t => {
   const limits = limitsWith({ ...SLOW, maxScrubMovedKeys: 1, maxScrubAttempts: 2 })
   const cluster = await Scrubbed.open(t, THREE, { limits, timing: { scrubPeriodMs: 300 } })
   const stop = keepWriting(cluster, (name, i) => cluster.cache(name).put(`k${i % 40}`, { n: i }))
@@ -63,7 +63,7 @@ test('other floors, pending writes and expiry raise no alarm (SPEC R37)', async 
   t.deepEqual(cluster.alarms, [])
 })
 
-test('a peer that refuses the question has no vote, and is no failure (SPEC R37)', async t => {
+test('a peer that refuses the request has no vote, and is no failure (SPEC R37)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'], { replicas: 3 })
   await cluster.startNode('c', { timing: { scrubPeriodMs: 0 } })
   const { scrub } = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.maintenance ??

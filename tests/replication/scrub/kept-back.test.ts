@@ -19,7 +19,7 @@ function scrubAt (cluster: Scrubbed, name: string) {
   return scrub
 }
 
-test('a holder that may be right keeps its group until the replicas agree (SPEC R38)', async t => {
+test('a replica that may be right keeps its group until the replicas agree (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'])
   await cluster.damage('b', flipping('k7'), true)
   await cluster.round()
@@ -52,7 +52,7 @@ test('a group stays while the other side is away, until that is given up (SPEC R
   for (const name of ['c', 'd']) t.deepEqual(await cluster.recordAt(name, 'k7'), { n: 14 })
 })
 
-test('a group stays from when a peer tells of a difference, before a look (SPEC R38)', async t => {
+test('a group stays from when a peer reports a difference, before a check (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'])
   scrubAt(cluster, 'a').isPaused = true
   await cluster.damage('b', flipping('k7'), true)
@@ -68,7 +68,7 @@ test('a group stays from when a peer tells of a difference, before a look (SPEC 
   t.deepEqual(await cluster.recordAt('a', 'k7'), { n: 14 })
 })
 
-test('a group goes once the difference that a peer told of is found over (SPEC R38)', async t => {
+test('a group goes once the difference that a peer reported has gone (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'])
   scrubAt(cluster, 'a').isPaused = true
   await cluster.damage('b', flipping('k7'), true)
@@ -97,7 +97,7 @@ async function keptBesideACopy (t: ExecutionContext): Promise<Scrubbed> {
   return cluster
 }
 
-test('a look without the holder that is kept makes no copy a witness (SPEC R38)', async t => {
+test('a check without the replica that is kept makes no copy a witness (SPEC R38)', async t => {
   const cluster = await keptBesideACopy(t)
   const scrub = scrubAt(cluster, 'a')
   const answer = scrub.answer.bind(scrub)
@@ -111,7 +111,7 @@ test('a look without the holder that is kept makes no copy a witness (SPEC R38)'
   t.deepEqual(await cluster.recordAt('a', 'k7'), { n: 14 })
 })
 
-test('a group stays through a cut of another holder, and drain says why (SPEC R38)', async t => {
+test('a group stays through a cut of another replica, and drain says why (SPEC R38)', async t => {
   const cluster = await keptBesideACopy(t)
   cluster.network.partition(['c'], ['a', 'b'])
   await cluster.time.advance(15_000)
@@ -123,7 +123,7 @@ test('a group stays through a cut of another holder, and drain says why (SPEC R3
   await cluster.time.until(() => phaseAt(cluster, 'a') === undefined, 'the hand-over', 600_000)
 })
 
-test('a holder that is leaving mends itself too (SPEC R38)', async t => {
+test('a replica that is leaving mends itself too (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, THREE)
   scrubAt(cluster, 'a').isPaused = true
   await cluster.damage('a', flipping('k7'), true)

@@ -26,7 +26,7 @@ async function differing (t: ExecutionContext, seed: number) {
   return { cluster, alarmed }
 }
 
-test('a difference outlasts the holder that has found it first (SPEC R38)', async t => {
+test('a difference outlasts the replica that has found it first (SPEC R38)', async t => {
   const { cluster, alarmed } = await differing(t, 1)
   const [finder = ''] = alarmed()
   await cluster.time.advance(2 * STEP_MS)
@@ -35,7 +35,7 @@ test('a difference outlasts the holder that has found it first (SPEC R38)', asyn
   t.deepEqual(alarmed(), [finder === 'a' ? 'b' : 'a'])
 })
 
-test('nobody hears of a node as the other side once that is given up (SPEC R38)', async t => {
+test('nobody learns of a node as the other side once that is given up (SPEC R38)', async t => {
   const { cluster, alarmed } = await differing(t, 1)
   await cluster.time.until(() => alarmed().length === 2, 'both to know', 2 * PERIOD_MS)
   cluster.kill('b')

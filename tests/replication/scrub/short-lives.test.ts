@@ -11,7 +11,7 @@ const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
 
 for (const hours of [0.5, 8]) {
-  test(`lives of ${hours} hours at one time of day come to all shards (SPEC R37)`, async t => {
+  test(`daily runs of ${hours} hours at the same time reach all shards (SPEC R37)`, async t => {
     const time = new VirtualTime(1)
     const shape = { shards: 8, groups: 1 }
     const visited = new Set<number>()

@@ -36,7 +36,7 @@ test('a key that has turned into one of another shard deletes nothing (SPEC R38)
   t.deepEqual(await cluster.scan(cluster.cache('c'), 'c'), right)
 })
 
-test('a mended set is given again by one copy, however large it is (SPEC R38)', async t => {
+test('a repaired set is given again by one copy, however large it is (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, THREE, { records: 0 })
   const all = Array.from({ length: 100 }, (_, i) => i)
   for (const i of all) {

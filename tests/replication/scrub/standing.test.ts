@@ -51,7 +51,7 @@ for (const names of [['a', 'b'], THREE]) {
 }
 
 for (const names of [['a', 'b'], THREE]) {
-  test(`the status tells that one of ${names.length} replicas is away (SPEC R37)`, async t => {
+  test(`the status reports that one of ${names.length} replicas is away (SPEC R37)`, async t => {
     const cluster = await Scrubbed.open(t, names)
     cluster.kill('b')
     await cluster.untilSettled()
@@ -97,7 +97,7 @@ for (const [wrongAt, rightAt] of [[0, 1], [1, 0]] as const) {
   })
 }
 
-test('a repair on a full disk is told once it is stored (SPEC R38)', async t => {
+test('a repair on a full disk is reported once it is stored (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, THREE, { expect: ['store-commit-failed'] })
   const store = await storeOf(cluster, 'c')
   await cluster.damage('c', flipping('k7'), true)

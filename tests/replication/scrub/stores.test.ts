@@ -34,7 +34,7 @@ test('a wrong value under a valid checksum in the store is overwritten (SPEC R39
   t.deepEqual(await cluster.recordAt('b', 'k7'), { n: 14 })
 })
 
-test('a cold shard is compared where it lies, and mended as a guest (SPEC R39)', async t => {
+test('a cold shard is compared where it lies, and repaired as a guest (SPEC R39)', async t => {
   const cluster = await Scrubbed.open(t, THREE, COLD)
   await untilCold(cluster)
   await cluster.round()
@@ -47,7 +47,7 @@ test('a cold shard is compared where it lies, and mended as a guest (SPEC R39)',
   t.deepEqual(await cluster.recordAt('c', 'k7'), { n: 14 })
 })
 
-test('an oversize shard is compared and mended without a hydration (SPEC R39)', async t => {
+test('an oversize shard is compared and repaired without a hydration (SPEC R39)', async t => {
   const cluster = await Scrubbed.open(t, THREE, OVERSIZE)
   const { scrub } = cluster.insides.get('c')?.replicas.get('prices')?.replicator.maintenance ??
     t.fail()

@@ -10,7 +10,7 @@ function believed (replicas: number, ...ballots: string[]): string | undefined {
   return new Vote(replicas).majority(given)?.map(({ node }) => node).join('')
 }
 
-test('a majority is more than half of all holders, also of silent ones (SPEC R38)', t => {
+test('a majority is more than half of all replicas, also of silent ones (SPEC R38)', t => {
   t.is(believed(3, 'a1', 'b2', 'c1'), 'ac')
   t.is(believed(2, 'a1', 'b2'), undefined)
   t.is(believed(4, 'a1', 'b2', 'c1', 'd2'), undefined)

@@ -8,7 +8,7 @@ import { openShard, put } from '../../engine/shards.js'
 const context = (n: number): string => `00-${'a'.repeat(32)}-${String(n).padStart(16, '1')}-01`
 const upTo = (clock: number) => new Map([[7, clock]])
 
-test('a holder keeps the last notes, and no more than its bound (SPEC O4)', t => {
+test('a replica keeps the last notes, and no more than its bound (SPEC O4)', t => {
   const traces = new RecordTraces(limitsWith({ maxTraceNotes: 20, maxTracesPerRecord: 2 }))
   for (let n = 0; n < 300; n++) {
     traces.keep([[`k${Math.floor(n / 3)}`, 7, n, context(n)]])

@@ -13,7 +13,7 @@ const limits = limitsWith({
 })
 const options = { shards: 1, groups: 1, limits }
 
-/** No life lasts until its first look for tombstones. */
+/** No incarnation lasts until its first check for tombstones. */
 async function crashLoop (cluster: Cluster, names: readonly string[]): Promise<void> {
   const { time } = cluster
   for (let life = 0; life < INCARNATIONS; life++) {
@@ -28,7 +28,7 @@ async function crashLoop (cluster: Cluster, names: readonly string[]): Promise<v
   }
 }
 
-test('a lone node outlasts more lives than a vector holds (SPEC E29, E30, B8)', async t => {
+test('a lone node outlasts more incarnations than a vector holds (SPEC E29, E30, B8)', async t => {
   const cluster = await startCluster(t, ['a'], options)
   await crashLoop(cluster, ['a'])
   await cluster.start('new')
@@ -55,7 +55,7 @@ test('a consumer of two nodes that crash by turns is never reset (SPEC E29, E30)
   t.deepEqual([...cluster.eventsOf('consumer-reset'), ...cluster.eventsOf('upkeep-failed')], [])
 })
 
-test('lives of a moment each leave a short vector too (SPEC E29, B8)', async t => {
+test('incarnations of a moment each leave a short vector too (SPEC E29, B8)', async t => {
   const cluster = await startCluster(t, ['a'], options)
   for (let life = 0; life < INCARNATIONS; life++) {
     await cluster.time.wait(cluster.cache('a').put(`k${life}`, { life }, { ack: 'durable' }))

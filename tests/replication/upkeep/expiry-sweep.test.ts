@@ -32,7 +32,7 @@ test('a shard that cannot write down an expiry stops neither sweep nor node', as
   t.like(failed[0], { cache: 'prices', work: 'expiry', error: { code: 'LOG_FAILED' } })
 })
 
-test('consumers hear of what expires while the first owner still fetches', async t => {
+test('consumers learn of what expires while the first owner still fetches', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { expect: ['repair-failed'] })
   const { time, transports } = cluster
   const client = await cluster.client('client')

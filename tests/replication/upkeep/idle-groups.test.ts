@@ -83,7 +83,7 @@ test('a consumer that waits for a cluster which is off keeps its group (SPEC C18
   t.deepEqual(cluster.eventsOf('consumer-group-expired'), [])
 })
 
-test('a group for which there is no room is refused before any work (SPEC C18)', async t => {
+test('a group for which there is no capacity is refused before any work (SPEC C18)', async t => {
   const { time, cache, read } = await withRecords(t, {
     limits: limitsWith({ maxConsumerGroups: 1 })
   })

@@ -114,7 +114,7 @@ test('a cluster that is in sync asks nobody anything to drop its tombstones (SPE
   t.is(sent(), before)
 })
 
-test('a process life is kept for a consumer group that has not read it (SPEC C11)', async t => {
+test('an incarnation is kept for a consumer group that has not read it (SPEC C11)', async t => {
   const opened = await open(t)
   const { time, a } = opened
   let { b } = opened

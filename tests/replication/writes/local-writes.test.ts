@@ -95,7 +95,7 @@ test('durable writes of one batch make one delta per shard, and are stored', asy
   replica.close()
 })
 
-test('a durable write of a batch that finds no room to wait has changed nothing', async t => {
+test('a durable write of a batch that finds no capacity to wait has changed nothing', async t => {
   const most = limits.maxAckWaiters
   const { replica, outcomes, next } = await takenTogether(most + 1, { durable: 2 })
   t.like(outcomes[most - 1], { reason: { code: 'WRITE_CONCERN' } })

@@ -43,7 +43,7 @@ test('a write given up after an attempt without an answer may stand (SPEC R12)',
   t.like(await t.throwsAsync(endOf(write)), { code: 'CLOSED', changed: 'maybe' })
 })
 
-test('a write whose time is up before a holder was asked changed nothing (SPEC K3)', async t => {
+test('a write whose time is up before a replica was asked changed nothing (SPEC K3)', async t => {
   const write = outgoing()
   t.not(write.failed(new UnavailableError('nobody holds it'), 100, { isLast: false }), null)
   expire(write, false)
@@ -54,7 +54,7 @@ test('a write whose time is up before a holder was asked changed nothing (SPEC K
   t.like(error, { changed: 'no' })
 })
 
-test('a late increment may have counted only where a holder was asked (SPEC K3)', async t => {
+test('a late increment may have counted only where a replica was asked (SPEC K3)', async t => {
   for (const isAsked of [true, false]) {
     const write = outgoing({
       key: 'k',
@@ -87,7 +87,7 @@ const STORE_FAILED = {
   retryable: true
 } as const
 
-test('a failed store is followed by the other holders, each once (SPEC K4)', async t => {
+test('a failed store is followed by the other replicas, each once (SPEC K4)', async t => {
   const write = outgoing()
   const others = { isLast: false, replicas: 3 }
   t.not(write.answered(STORE_FAILED, 10, others), null)
@@ -105,7 +105,7 @@ test('a store that has failed for good is followed by the others too (SPEC K4)',
   t.like(await t.throwsAsync(endOf(write)), { code: 'STORE', changed: 'maybe' })
 })
 
-test('an operation is not tried elsewhere when the store of a holder failed (SPEC K4)', async t => {
+test('an operation is not tried elsewhere if the store of a replica failed (SPEC K4)', async t => {
   const write = outgoing({
     key: 'k',
     version: 1,

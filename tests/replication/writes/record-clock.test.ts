@@ -36,7 +36,7 @@ test('versions of a key keep growing when too many keys run ahead (SPEC T2)', t 
   t.true(keys.every((key, i) => records.next(key) > (given[i] as number)))
 })
 
-test('keys that the clock has passed make room for others (SPEC T2)', t => {
+test('keys that the clock has passed free capacity for others (SPEC T2)', t => {
   const { time, records } = world()
   records.observe('far', NOW + 50_000_000)
   for (let i = 0; i < 20; i++) records.observe(`k${i}`, ++time.ms * 1000)

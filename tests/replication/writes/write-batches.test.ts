@@ -99,7 +99,7 @@ test('writes queued at once have the time that each was given (SPEC K1)', async 
   }
 })
 
-test('writes queued at once go to the holder of each', async t => {
+test('writes queued at once go to the replica of each', async t => {
   const { time, forwarder, batchesOf } = forwarding()
   const shards = [0, 1, 2, 3]
   await time.wait(

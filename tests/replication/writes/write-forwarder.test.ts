@@ -22,7 +22,7 @@ import { NO_ROW, rowOf, fieldsIn } from '../../../engine/row/row.js'
 const topology = new Topology({ shards: 4, groups: 2 })
 
 /**
- * A forwarder that believes that life 1 of the replica runs, and a replica that takes a write as
+ * A forwarder that believes that incarnation 1 is running, and a replica that takes a write as
  * `take` says.
  */
 function forwarding (
@@ -99,7 +99,7 @@ const increment: Write = {
   entered: { writer: 1, sequence: 1 }
 }
 
-test('an increment its holder could not take yet is taken by the same holder later', async t => {
+test('an increment its replica could not take yet is taken by the same replica later', async t => {
   let attempts = 0
   const { time, forwarder } = forwarding(() =>
     ++attempts < 3
@@ -157,7 +157,7 @@ test('a write that was lost is not sent again once its caller has given it up', 
   t.is(counted, 0)
 })
 
-test('writes that were given up take room until their batch is forgotten (SPEC B1)', async t => {
+test('writes that were given up count until their batch is forgotten (SPEC B1)', async t => {
   const { time, forwarder } = forwarding(() => new Promise(() => {}))
   const ending = new AbortController()
   const full = (): boolean => forwarder.isFull
@@ -216,7 +216,7 @@ test('a write refused as too far ahead is not taken by a later copy of it (SPEC 
   t.is(taken, 0)
 })
 
-test('a batch for an earlier life of its holder is left alone as uncertain (SPEC R11)', async t => {
+test('a batch for an earlier incarnation is left alone as uncertain (SPEC R11)', async t => {
   let taken = 0
   const { time, forwarder } = forwarding(() => {
     taken++
@@ -244,7 +244,7 @@ test('an increment with an id is tried elsewhere when no answer comes (SPEC R11,
   t.deepEqual(taken.map(({ entered }) => entered), [writeIdentityOf('order 17')])
 })
 
-test('a write ends when its time is up, though its holder is silent (SPEC K1)', async t => {
+test('a write ends when its time is up, though its replica is silent (SPEC K1)', async t => {
   const { time, forwarder } = forwarding(() => new Promise(() => {}))
   const begunMs = time.nowMs
   for (const concern of ['buffered', 'durable', 'all'] as const) {
@@ -254,7 +254,7 @@ test('a write ends when its time is up, though its holder is silent (SPEC K1)', 
   t.is(time.nowMs - begunMs, 900)
 })
 
-test('a silent holder leaves the next one its part of the time (SPEC K1)', async t => {
+test('a silent replica leaves the next one its part of the time (SPEC K1)', async t => {
   for (const concern of ['buffered', 'durable'] as const) {
     const { time, forwarder, silent } = forwarding(() => Promise.resolve(), {
       replicas: ['silent', 'holder']
@@ -283,7 +283,7 @@ test('a store that takes too long leaves the next one its part of the time (SPEC
   t.is(asked, 2)
 })
 
-test('the only holder that can make a write durable has all the time (SPEC K1)', async t => {
+test('the only replica that can make a write durable has all the time (SPEC K1)', async t => {
   const waitsMs: number[] = []
   const { time, forwarder } = forwarding((_, timeoutMs) => {
     waitsMs.push(timeoutMs)
@@ -376,7 +376,7 @@ test('a write that failed here says so when it cannot be sent elsewhere either (
   t.is(t.throws(submit({ triedHere })), triedHere)
 })
 
-test('a write that was overtaken is dated above what stands there, and sent again', async t => {
+test('a write with a stale timestamp is restamped above the record, and sent again', async t => {
   const taken: Write[] = []
   const asked: number[] = []
   const { time, nowMs, forwarder } = forwarding(write => {
@@ -431,7 +431,7 @@ test('a later write that failed takes nothing from one that is acknowledged (SPE
   t.true((taken[0] ?? 0) > stands())
 })
 
-test('what stands far in the future is told at once, and nothing changes (SPEC T2)', async t => {
+test('a version far in the future fails at once, and nothing changes (SPEC T2)', async t => {
   let taken = 0
   const { time, nowMs, forwarder } = forwarding(() => {
     taken++

@@ -94,7 +94,7 @@ test('other fields, and an older event, take nothing from a put (SPEC K12)', asy
   t.is((await next()).writes.length, 4)
 })
 
-test('puts go to the next holder as they were, and end in their time (SPEC K1)', async t => {
+test('puts go to the next replica as they were, and end in their time (SPEC K1)', async t => {
   const { put, next, time } = writer()
   const calls = [put('k', { n: 1 }), put('k', { n: 2 })]
   const first = await next()
@@ -123,7 +123,7 @@ test('an answer names ranges, of exactly the writes of its batch', t => {
   for (const bad of [[6], [null, 4], [null, 2 ** 50], {}]) t.is(outcomesIn(bad, 6), undefined)
 })
 
-test('a read follows the last holder of a record, also of a large batch', async t => {
+test('a read follows the last replica of a record, also of a large batch', async t => {
   const { put, next, replicas, forwarder } = writer()
   for (const count of [1000, 1, 1000, 1000]) {
     const calls = Array.from({ length: count }, (_, i) => put(`k${i}`, { i }))

@@ -57,7 +57,7 @@ test('a start that does not take the place of the cursor there is told so', asyn
   t.deepEqual(await commit(at(2, 0)), [], 'two that start over at once')
 })
 
-test('no answer tells of a start before the store has it, and others do not wait', async t => {
+test('no answer reports a start before the store has it, and others do not wait', async t => {
   let store = (): void => {}
   const replicator = replica(new Promise(resolve => store = resolve))
   const commit = committing(replicator)

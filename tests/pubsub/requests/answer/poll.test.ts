@@ -29,7 +29,7 @@ function pollIn (phase: Phase, hasSharedTime: boolean): number | undefined {
   return page === undefined ? undefined : decodeChanges(page.changes, 0, limits).length
 }
 
-test('a node that may lack something tells of changes, once it has heard another (SPEC T3)', t => {
+test('a node that may lack something reports changes, once it has heard another (SPEC T3)', t => {
   for (const phase of ['syncing', 'stale', 'stray'] as const) {
     t.is(pollIn(phase, true), 1)
     t.throws(() => pollIn(phase, false), { message: 'it lacks something' }, phase)

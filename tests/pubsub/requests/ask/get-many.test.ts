@@ -45,7 +45,7 @@ test('large records come in as many answers as it takes', async t => {
   )
 })
 
-test('when no holder of a key answers, the call fails and says so', async t => {
+test('when no replica of a key answers, the call fails and says so', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { replicas: 1 })
   const client = await cluster.client('far')
   await cluster.time.wait(Promise.all(KEYS.map((key, n) => client.put(key, { n }, { ack: 'all' }))))
@@ -57,7 +57,7 @@ test('when no holder of a key answers, the call fails and says so', async t => {
   t.regex(String((error as { code?: unknown }).code), /^(TIMEOUT|UNAVAILABLE)$/)
 })
 
-test('a silent holder costs one share of the time, however much it holds (SPEC K5)', async t => {
+test('a silent replica costs one share of the time, however much it holds (SPEC K5)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], {
     replicas: 2,
     shards: 64,

@@ -65,7 +65,7 @@ for (const [kind, read] of Object.entries(READS)) {
   })
 
   for (const [where, options] of [['a node', { node: 'a' }], ['any holder', {}]] as const) {
-    test(`a ${kind} at ${where} fails where the cache began anew unheard (SPEC K7)`, async t => {
+    test(`a ${kind} at ${where} fails where the cache started over unheard (SPEC K7)`, async t => {
       const { time, cache, beginAnew } = await open(t, ['a'])
       await beginAnew()
       await t.throwsAsync(time.wait(countOf(read(cache, options))), {
@@ -76,7 +76,7 @@ for (const [kind, read] of Object.entries(READS)) {
   }
 }
 
-test('a consumer is given nothing of a cache that began anew unheard (SPEC K7)', async t => {
+test('a consumer is given nothing of a cache that started over unheard (SPEC K7)', async t => {
   const { time, cache, beginAnew } = await open(t, ['a'])
   await beginAnew()
   await t.throwsAsync(time.wait(cache.consume({ group: 'g' }).next()), {

@@ -304,7 +304,7 @@ test('a query that cannot be asked is refused before any node is asked', async t
   t.deepEqual(asked, [])
 })
 
-test('a field that no holder indexes is a typed error, records or not (SPEC E20)', async t => {
+test('a field that no replica indexes is a typed error, records or not (SPEC E20)', async t => {
   const { all } = await open(t)
   await t.throwsAsync(all({ n: 5 }), {
     code: 'NOT_INDEXED',
@@ -442,7 +442,7 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
   )
 })
 
-test('a holder that leads a query back is not followed for ever', async t => {
+test('a replica that leads a query back is not followed for ever', async t => {
   const { reader, time } = await open(t)
   const lying = {
     ...reader,

@@ -1,4 +1,4 @@
-/** Asking the replicas of a placement group in turn, and what is told when none can answer. */
+/** Asking the replicas of a placement group in turn, and what is reported when none can answer. */
 import test from 'ava'
 import { TimeoutError, UnavailableError } from '../../../../engine/errors.js'
 import { limits } from '../../../../engine/limits.js'
@@ -59,7 +59,7 @@ function asking (
   }
 }
 
-test('why the holders cannot answer is told when the time is up (SPEC K5)', async t => {
+test('why the replicas cannot answer is reported when the time is up (SPEC K5)', async t => {
   const why = 'a waits for c, which held placement group 0'
   const { ask } = asking((node, waitMs) =>
     node === 'a' && waitMs > 20 ? new UnavailableError(why) : new TimeoutError('x', waitMs, READ)
@@ -67,7 +67,7 @@ test('why the holders cannot answer is told when the time is up (SPEC K5)', asyn
   t.like(await t.throwsAsync(ask('digests')), { code: 'UNAVAILABLE', message: why })
 })
 
-test('where none answers, the whole time is told (SPEC K5)', async t => {
+test('where none answers, the whole time is reported (SPEC K5)', async t => {
   const { ask } = asking((_, waitMs) => new TimeoutError('x', waitMs, READ), { afterMs: 1000 })
   t.like(await t.throwsAsync(ask('digests')), {
     code: 'TIMEOUT',
@@ -85,7 +85,7 @@ test('what an earlier attempt may have changed is not denied by a later one (SPE
   t.true(attempts > 1)
 })
 
-test('holders are asked every half second, however long none could answer (SPEC K5)', async t => {
+test('replicas are asked every half second, however long none could answer (SPEC K5)', async t => {
   const readyMs = 42_000
   const { time, ask } = asking(
     (_, __, nowMs) => nowMs < readyMs ? new UnavailableError('is not ready') : [],
@@ -95,7 +95,7 @@ test('holders are asked every half second, however long none could answer (SPEC 
   t.true(time.nowMs < readyMs + 1000)
 })
 
-test('a lost question costs one attempt, and a slow answer comes at last (SPEC K5)', async t => {
+test('a lost request costs one attempt, and a slow answer comes at last (SPEC K5)', async t => {
   const lost = new Set<string>()
   const losing = asking((node, waitMs) => {
     if (lost.has(node)) return []

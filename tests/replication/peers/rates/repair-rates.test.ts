@@ -48,7 +48,7 @@ test('each peer has the rate, whatever its answers turn out to be (SPEC R42)', a
   t.deepEqual(await tenths(), { 'as asked': 10, smaller: 10, larger: 10 })
 })
 
-test('the peers of a zone share evenly, however many questions one has (SPEC R42)', async t => {
+test('the peers of a zone share evenly, however many requests one has (SPEC R42)', async t => {
   const { fetch, tenths } = ratesWith({ zoneBytesPerSecond: RATE })
   for (let i = 0; i < 8; i++) void fetch(west('greedy'))
   void fetch(west('modest'))
@@ -72,7 +72,7 @@ test('a rest saves nothing up (SPEC R42)', async t => {
   t.deepEqual(await tenths(), { b: 10 })
 })
 
-test('a question behind a long debt goes once it is urgent, or ends (SPEC R43)', async t => {
+test('a request behind a long debt goes once it is urgent, or ends (SPEC R43)', async t => {
   const { time, rates } = ratesWith({ peerBytesPerSecond: RATE }, 2)
   const ask = (state: RatedRequest['state']) =>
     rates.turn({ peer: west('b'), bytes: 1000 * RATE, state })

@@ -182,7 +182,7 @@ test('a transport closed while it dials does not keep the connection dialled', a
   t.is(sockets.length, 2)
 })
 
-test('a smaller limit that the server tells of on its connection counts at once', async t => {
+test('a smaller limit that the server reports on its connection counts at once', async t => {
   const sockets: Socket[] = []
   const url = await standIn(t, socket => {
     sockets.push(socket.on('error', () => undefined))

@@ -16,7 +16,7 @@ const NODE = {
 }
 const quiet = { onEvent () {} }
 
-test('exactly the subscriptions over the limit are refused, until there is room', async t => {
+test('exactly the subscriptions over the limit are refused, until there is capacity', async t => {
   const { url } = await serverFor(t, { config: 'max_subscriptions: 3' })
   const allowed: string[] = []
   const { transport, problems, changes } = await connectFor(t, url, {

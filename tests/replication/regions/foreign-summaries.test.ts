@@ -6,7 +6,7 @@ import { writerSummaryOf,
   joinWriterSummaries } from '../../../engine/tombstones/writer-summaries.js'
 import { readForeignVector } from '../../../replication/regions/region-protocol.js'
 
-test('an asker is sent an era whose members it has in an era of its own (SPEC R54)', t => {
+test('a requester is sent an era whose members it has in an era of its own (SPEC R54)', t => {
   const ofClient = writerSummaryOf(new Map([[1, 5], [2, 2], [3, 9]]))
   const fork = writerSummaryOf(new Map([[1, 5], [3, 9]]))
   const last = writerSummaryOf(new Map([[fork.id, fork.height], [4, 1]]))

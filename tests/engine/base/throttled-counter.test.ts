@@ -1,4 +1,4 @@
-/** Many events are told as one number a second, and none of them is lost. */
+/** Many events are reported as one number a second, and none of them is lost. */
 import test from 'ava'
 import { ThrottledCounter } from '../../../engine/async/timers.js'
 import { VirtualTime } from '../../support/virtual-time.js'
@@ -22,7 +22,7 @@ test('events of one second are told together, those of the next ones apart', asy
   t.deepEqual(told.map(([, count]) => count), [1000, 1])
 })
 
-test('what was not told is told at the end, and nothing after it', async t => {
+test('what is outstanding is reported at the end, and nothing after it', async t => {
   const time = new VirtualTime(1)
   const told: number[] = []
   const tally = new ThrottledCounter(time.ports('tally').timers, count => {

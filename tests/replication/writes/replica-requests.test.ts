@@ -1,4 +1,4 @@
-/** The numbers under which batches go to a replica, and what each tells of the others. */
+/** The numbers under which batches go to a replica, and what each reports the others. */
 import test from 'ava'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { CacheAccess } from '../../../replication/contexts.js'
@@ -38,7 +38,7 @@ function requests () {
   }
 }
 
-test('no life of a holder is sent a number twice, though another was asked meanwhile', async t => {
+test('no incarnation is sent a number twice, though another was asked meanwhile', async t => {
   const { sent, send } = requests()
   for (const incarnation of [1, 1, 2, 1, 2]) {
     const { done, answer } = await send(incarnation)

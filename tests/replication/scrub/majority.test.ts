@@ -1,4 +1,4 @@
-/** Silent damage at one of several replicas: it is told, and repaired where there is a majority. */
+/** Silent damage at one of several replicas is reported, and repaired if there is a majority. */
 import test from 'ava'
 import { cloneEntry } from '../../../engine/record/entry.js'
 import { fieldStatesOf } from '../../../engine/record/record.js'
@@ -35,7 +35,7 @@ const DAMAGE: Record<string, (found: Shard) => void> = {
 }
 
 for (const [what, damage] of Object.entries(DAMAGE)) {
-  test(`${what} is told, and mended in memory and store (SPEC R38)`, async t => {
+  test(`${what} is reported, and repaired in memory and store (SPEC R38)`, async t => {
     const cluster = await Scrubbed.open(t, THREE)
     const cache = cluster.cache('a')
     await cluster.time.wait(cache.put('k3', { n: 6 }, { ack: 'all' }))
@@ -61,7 +61,7 @@ for (const [what, damage] of Object.entries(DAMAGE)) {
   })
 }
 
-test('two replicas that differ tell of it, and neither changes (SPEC R38)', async t => {
+test('two replicas that differ report it, and neither changes (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'])
   await cluster.damage('b', flipping('k7'))
   await cluster.round()
@@ -76,7 +76,7 @@ test('two replicas that differ tell of it, and neither changes (SPEC R38)', asyn
   t.like(cluster.scrubOf('a'), { differingShards: 0 })
 })
 
-test('three different replicas tell of it, and none changes (SPEC R38)', async t => {
+test('three different replicas report it, and none changes (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, THREE)
   await cluster.damage('b', flipping('k7'), true)
   await cluster.damage('c', found => entryOf(found, 'k7').row = rowOf({ n: 99 }), true)
@@ -103,7 +103,7 @@ test('a node that has copied the damage makes no majority of it (SPEC R38)', asy
   t.true(cluster.alarms.includes('a no-majority abc'))
 })
 
-test('a copy has a vote of its own once all holders have agreed (SPEC R38)', async t => {
+test('a copy has a vote of its own once all replicas have agreed (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'], { replicas: 3 })
   cluster.kill('a')
   await cluster.start('c')
@@ -132,7 +132,7 @@ test('a write that only the damaged node has outlasts the repair (SPEC R38)', as
   for (const name of THREE) t.deepEqual(await cluster.recordAt(name, 'k7'), { n: 14, m: 1 })
 })
 
-test('a node that is killed within its repair is mended in its next life (SPEC R38)', async t => {
+test('a node that is killed in its repair is repaired after its restart (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, THREE)
   await cluster.damage('c', changed('k7', 'j7'), true)
   await cluster.time.until(() => cluster.shards('c').record(0, 'j7') === undefined, 'the mend')

@@ -37,7 +37,7 @@ function looking () {
   }
 }
 
-test('one look runs at a time, and a long one is followed by a long rest (SPEC H5)', async t => {
+test('one check runs at a time, and a long one is followed by a long pause (SPEC H5)', async t => {
   const { scrapeAt, endAt } = looking()
   t.deepEqual([scrapeAt(0), scrapeAt(1999)], [[1, [], 0], [1, [], 0]])
   await endAt(2000, [1, 3, 2])
@@ -46,7 +46,7 @@ test('one look runs at a time, and a long one is followed by a long rest (SPEC H
   t.deepEqual([scrapeAt(41_000), scrapeAt(41_001)], [[2, [], 40_001], [3, [], 40_001]])
 })
 
-test('a look that fails leaves no figures, and is tried again after a rest (SPEC H5)', async t => {
+test('a check that fails leaves no stats, and is tried again after a pause (SPEC H5)', async t => {
   const { scrapeAt, endAt } = looking()
   scrapeAt(0)
   await endAt(1, [7])
