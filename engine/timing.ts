@@ -329,11 +329,6 @@ export function sweepIntervalMs ({ heartbeatMs }: Pace): number {
   return heartbeatMs
 }
 
-/** The backoff of a handler or connector after this many consecutive failures. */
-export function handlerBackoffMs (firstMs: number, failures: number): number {
-  return Math.min(firstMs * 2 ** (failures - 1), intervals.maxHandlerBackoffMs)
-}
-
 /**
  * The heartbeat interval of a consumer group member. It is shorter while the member waits for
  * slices.
@@ -431,26 +426,6 @@ export function regionHeartbeatMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>)
  */
 export function regionAnswerMs ({ requestTimeoutMs }: Pick<Timing, 'requestTimeoutMs'>): number {
   return 30 * requestTimeoutMs
-}
-
-/** The backoff before a write is retried on another replica. */
-export function writeRetryMs (attempts: number): number {
-  return Math.min(intervals.maxWriteRetryMs, intervals.minWriteRetryMs * 2 ** (attempts - 1))
-}
-
-/** The backoff before the nth reminder (from 1) of an unanswered request. */
-export function reminderMs (number: number): number {
-  return Math.min(intervals.maxReminderMs, intervals.minReminderMs * 2 ** (number - 1))
-}
-
-/** The backoff before replicas that could not answer are asked again. */
-export function readRetryMs (rounds: number): number {
-  return Math.min(intervals.maxReadRetryMs, intervals.minReadRetryMs * 2 ** (rounds - 1))
-}
-
-/** The backoff before a failed commit is retried. */
-export function storeRetryMs (failures: number): number {
-  return Math.min(intervals.maxStoreRetryMs, intervals.minStoreRetryMs * 2 ** (failures - 1))
 }
 
 /**
@@ -901,8 +876,7 @@ export const intervals = Object.freeze({
    */
   maxCallTimeoutMs: HOUR_MS,
   /**
-   * The first backoff before a write is retried on another replica. It doubles each time
-   * (writeRetryMs).
+   * The first backoff before a write is retried on another replica. It doubles each time.
    */
   minWriteRetryMs: 10,
   /**
@@ -912,7 +886,7 @@ export const intervals = Object.freeze({
   maxWriteRetryMs: 500,
   /**
    * How long a batch of writes, or a request for a few missing deltas, goes unanswered before the
-   * first reminder. Replies are normally faster. The delay doubles each time (reminderMs).
+   * first reminder. Replies are normally faster. The delay doubles each time.
    * Receivers that owe a confirmation are reminded on the same schedule.
    */
   minReminderMs: 500,
@@ -924,8 +898,7 @@ export const intervals = Object.freeze({
    */
   lateReminderMs: 30_000,
   /**
-   * The first backoff after no replica of a placement group could answer. It doubles each time
-   * (readRetryMs).
+   * The first backoff after no replica of a placement group could answer. It doubles each time.
    */
   minReadRetryMs: 10,
   /**
@@ -993,7 +966,7 @@ export const intervals = Object.freeze({
    * minutes.
    */
   markTimeoutMs: 600_000,
-  /** The first delay before a connector tries again. It doubles (handlerBackoffMs). */
+  /** The first delay before a connector tries again. It doubles. */
   connectorBackoffMs: 100,
   /** The time that a database sink aims at for one transaction, by default. */
   transactionMs: 1000,

@@ -15,6 +15,7 @@
  * A store that ends with its process is never read back. Nothing is written to it, so no compaction
  * ever pays off.
  */
+import { backoffMs } from '../engine/async/backoff.js'
 import { settledWithin } from '../engine/async/timers.js'
 import type { Meter } from '../engine/base/meters.js'
 import { messageOf } from '../engine/base/thrown.js'
@@ -25,8 +26,13 @@ import type { Limits } from '../engine/limits.js'
 import { UPDATE_FORM } from '../engine/log/update.js'
 import type { Ports, Timer, Timers } from '../engine/ports.js'
 import type { TimeSlicer } from '../engine/time-slices.js'
-import { intervals, storeRetryMs } from '../engine/timing.js'
+import { intervals } from '../engine/timing.js'
 import type { Store, StoreBatch, StoredShard } from './store.js'
+
+/** The backoff before a failed write to the store is retried. Failures count from 1. */
+export function storeRetryMs (failures: number): number {
+  return backoffMs(failures, intervals.minStoreRetryMs, intervals.maxStoreRetryMs)
+}
 
 /*
  * The deltas, snapshots and cursors that wait to be stored, by shard. Blobs that a later one would

@@ -189,16 +189,17 @@ function checkMapOptions<In, Out> (given: ByKeyOptions<In, Out> | ByQueryOptions
     isQuery ? 'an AsyncMap with where' : 'AsyncMap'
   )
   const { key = null, where, map = null, load, ttlMs, miss = 'null', limit = 100 } = options
-  const { timeoutMs = intervals.lookupTimeoutMs, attempts = 3, backoffMs = 100 } = options
+  const { timeoutMs = intervals.lookupTimeoutMs, attempts = 3 } = options
+  const { backoffMs: firstMs = 100 } = options
   assertFunctions({ ...isQuery ? { where } : { key }, map, load })
-  assertCounts({ timeoutMs, attempts, backoffMs, limit })
+  assertCounts({ timeoutMs, attempts, backoffMs: firstMs, limit })
   assertTimeout(timeoutMs)
   assertOneOf('miss', miss, ['null', 'error'])
   if (ttlMs !== undefined && load === undefined) {
     throw new TypeError('the option ttlMs needs the option load')
   }
   const ordering = options.order === 'key' && key !== null && { orderKey: options.orderKey ?? key }
-  return { ...options, ...ordering, miss, limit, timeoutMs, attempts, backoffMs }
+  return { ...options, ...ordering, miss, limit, timeoutMs, attempts, backoffMs: firstMs }
 }
 
 /*

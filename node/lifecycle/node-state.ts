@@ -5,6 +5,7 @@
  * NodeSelf is this node as its peers know it. When it leaves, its weight becomes 0, so that
  * placement assigns it nothing. If another process takes its name, it continues under a unique id.
  */
+import { dropOldest } from '../../engine/base/collections.js'
 import * as v from '../../engine/checks/schema.js'
 import { UnavailableError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
@@ -258,7 +259,7 @@ export class Departures {
   #add (departure: Departure): void {
     const all = this.#departures
     all.set(departure.described.node, departure)
-    if (all.size > this.limits.maxStatusItems) all.delete(all.keys().next().value as string)
+    dropOldest(all, this.limits.maxStatusItems)
   }
 
   /**

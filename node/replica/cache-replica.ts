@@ -4,6 +4,7 @@
  */
 import { runAllSteps, runAllStepsInOrder } from '../../engine/async/concurrency.js'
 import { settledWithin } from '../../engine/async/timers.js'
+import { dropOldest } from '../../engine/base/collections.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import * as v from '../../engine/checks/schema.js'
 import { StoreError } from '../../engine/errors.js'
@@ -206,7 +207,7 @@ class WriterNames {
 
   #add (names: Map<number, string>, id: number, name: string): void {
     names.set(id, name)
-    if (names.size > this.limits.maxWriterNames) names.delete(names.keys().next().value as number)
+    dropOldest(names, this.limits.maxWriterNames)
     this.#isSaved = false
   }
 

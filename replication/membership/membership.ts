@@ -7,6 +7,7 @@
  * view decides how long that is. A client only listens.
  */
 import { runAllSteps } from '../../engine/async/concurrency.js'
+import { setNewest } from '../../engine/base/collections.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock, Timer } from '../../engine/ports.js'
 import { intervals, recentlySeenMs, resyncMs, sweepIntervalMs,
@@ -104,14 +105,6 @@ export class StartTimes {
     const known = [this.#silent.get(id), members.get(id)?.beganMs].filter(ms => ms !== undefined)
     return known.length === 0 ? undefined : Math.max(...known)
   }
-}
-
-/** Sets an entry as the newest one, and evicts the oldest if there are more than `max`. */
-function setNewest (entries: Map<string, number>, id: string, ms: number, max: number): void {
-  entries.delete(id)
-  entries.set(id, ms)
-  const [oldest] = entries.keys()
-  if (entries.size > max && oldest !== undefined) entries.delete(oldest)
 }
 
 /*

@@ -2,6 +2,7 @@
  * Request routing: which node to ask about a placement group or a consumer group, according to the
  * latest heartbeats. It works the same on nodes and on clients, which hold no data.
  */
+import { setNewest } from '../../engine/base/collections.js'
 import { UnavailableError } from '../../engine/errors.js'
 import { elapsedWithSuspendMs, type Clock } from '../../engine/ports.js'
 import { intervals, type Pace } from '../../engine/timing.js'
@@ -420,9 +421,7 @@ export class RankHistory {
     const { membership, cache, limits, ports: { clock } } = this.#context = context
     membership.onLeft(({ id, caches }) => {
       if (caches[cache] === undefined) return
-      this.#leftMs.delete(id)
-      const [oldest = ''] = this.#leftMs.set(id, clock.monotonicMs()).keys()
-      if (this.#leftMs.size > limits.maxMembers) this.#leftMs.delete(oldest)
+      setNewest(this.#leftMs, id, clock.monotonicMs(), limits.maxMembers)
     })
   }
 

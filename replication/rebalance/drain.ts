@@ -15,7 +15,7 @@
  * rosters of the other nodes, and they wait for it.
  */
 import { pause } from '../../engine/async/timers.js'
-import { chunksOf } from '../../engine/base/collections.js'
+import { chunksOf, dropOldest } from '../../engine/base/collections.js'
 import type { CacheContext } from '../contexts.js'
 import type { Confirmations } from '../deltas/acks.js'
 import type { LocalWrites } from '../writes/local-writes.js'
@@ -56,8 +56,7 @@ export class Drain {
     context.membership.onLeft(({ id }, why) => {
       this.#leftInOrder.delete(id)
       if (why === 'goodbye') this.#leftInOrder.add(id)
-      const [oldest = id] = this.#leftInOrder
-      if (this.#leftInOrder.size > context.limits.maxMembers) this.#leftInOrder.delete(oldest)
+      dropOldest(this.#leftInOrder, context.limits.maxMembers)
     })
   }
 

@@ -3,9 +3,9 @@
  * changes, and reports data loss.
  */
 import { elapsedWithSuspendMs, type Timer } from '../../engine/ports.js'
-import { intervals, rosterSaveMs, storeRetryMs } from '../../engine/timing.js'
+import { intervals, rosterSaveMs } from '../../engine/timing.js'
 import { emptyRoot } from '../../storage/group-digests.js'
-import type { Persister } from '../../storage/write-behind.js'
+import { storeRetryMs, type Persister } from '../../storage/write-behind.js'
 import type { CacheContext } from '../contexts.js'
 import type { InSyncPeers } from '../deltas/acks.js'
 import type { CacheOfMember, CachePeers } from '../groups/cache-peers.js'

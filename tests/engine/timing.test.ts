@@ -82,10 +82,7 @@ test('a hello is answered well before a client or a newcomer stops waiting for i
   }
 })
 
-test('pauses double, and end at their longest', t => {
-  t.deepEqual([1, 2, 6, 7, 99].map(timing.writeRetryMs), [10, 20, 320, 500, 500])
-  t.deepEqual([1, 2, 6, 7, 99].map(timing.readRetryMs), [10, 20, 320, 500, 500])
-  t.deepEqual([1, 2, 6, 7, 99].map(timing.storeRetryMs), [100, 200, 3200, 5000, 5000])
+test('pauses grow with the work, and end at their longest', t => {
   t.deepEqual([0, 1, 4, 100].map(timing.flushPauseMs), [0, 10, 40, 50])
   t.deepEqual([0, 20, 2000, 50_000].map(timing.rosterSaveMs), [100, 300, 3000, 3000])
 })
