@@ -38,9 +38,10 @@ import { RankHistory } from './membership/router.js'
 import { Coverage, PeerClient } from './peers/peer-client.js'
 import { OfferedShards, PeerServer } from './peers/peer-server.js'
 import { Drain } from './rebalance/drain.js'
-import { GroupMoves, PresenceCheck } from './rebalance/group-moves.js'
+import { GroupMoves } from './rebalance/group-moves.js'
 import { HandOver } from './rebalance/handover.js'
 import { MemberWatch } from './rebalance/member-watch.js'
+import { PresenceCheck } from './rebalance/presence-check.js'
 import { CacheReadiness, RecoveredState } from './rebalance/recovered-state.js'
 import { RosterWatch } from './rebalance/roster-watch.js'
 import { Regions } from './regions/regions.js'
@@ -109,8 +110,8 @@ function giveUp (
   [watch, probe, scrub]: readonly [RosterWatch, PresenceCheck, Scrub]
 ): GivenUpStore[] {
   const given = [...watch.giveUp(named), ...probe.giveUp(named)]
-  const hasStood = scrub.giveUp(given[0]?.node ?? named)
-  if (hasStood && given.length === 0) return [{ id: UNNAMED, node: named }]
+  const wasBlocked = scrub.giveUp(given[0]?.node ?? named)
+  if (wasBlocked && given.length === 0) return [{ id: UNNAMED, node: named }]
   return given.map(({ id, node }) => ({ id, node }))
 }
 
@@ -255,12 +256,12 @@ export class Replicator {
         inbox.forgetPlacementGroup(group)
         recovered.forget(group)
       },
-      proven: group => {
+      synced: group => {
         recovered.forget(group)
         readiness.fetched()
       }
     })
-    const strangers = new UndiscoveredPeers(context, context.self.incarnation)
+    const undiscovered = new UndiscoveredPeers(context, context.self.incarnation)
     const watch = this.#watch = new RosterWatch(context, {
       roster,
       held,
@@ -268,12 +269,12 @@ export class Replicator {
       client,
       inSync,
       persister,
-      onLook: () => acks.review(),
+      onUpdate: () => acks.review(),
       keepsFetched: () => readiness.keepsFetched,
       onLoss: groups => this.#resets.afterLoss(groups),
       saveRoster
     })
-    const probe = new PresenceCheck(context, { held, peers, roster, strangers, watch })
+    const probe = new PresenceCheck(context, { held, peers, roster, undiscovered, watch })
     this.#probe = probe
     const flush = (): void => this.flush()
     const handOver = new HandOver(context, { held, peers, coverage, watch, flush, blocksHandOver })
@@ -312,7 +313,7 @@ export class Replicator {
       confirmations,
       peers,
       roster,
-      strangers,
+      undiscovered,
       flush
     })
     this.peerServer = new PeerServer(context, {
@@ -345,7 +346,7 @@ export class Replicator {
     this.#backupMark = parts.backupMark
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
     this.#closing = [this.writes, flushes, this.maintenance, this.#members, repairs, exchange,
-      moves, acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage,
+      moves, acks, feed, stored, confirmations, undiscovered, watch, this.#drain, this.salvage,
       roundTrips, this.#resets]
   }
 
@@ -368,7 +369,7 @@ export class Replicator {
       this.recovered.add(shard, known)
       groups.add(this.topology.groupOf(shard))
     })
-    for (const group of groups) this.held.tell(group, 'restored')
+    for (const group of groups) this.held.apply(group, 'restored')
     this.exchange.transfers.restore()
   }
 

@@ -209,7 +209,7 @@ export class FirstWrites {
     held.listen({
       taken: group => this.#announced.delete(group),
       dropped: () => {},
-      proven: () => {}
+      synced: () => {}
     })
   }
 

@@ -195,7 +195,7 @@ export class WriterCompactor {
     this.#parts = parts
     this.#mayCopy = mayCopy
     this.#stability = new Stability(context, parts)
-    parts.held.listen({ taken: () => {}, dropped: () => {}, proven: group => this.#ready(group) })
+    parts.held.listen({ taken: () => {}, dropped: () => {}, synced: group => this.#ready(group) })
     this.#plan(intervals.firstLivesLookMs)
   }
 

@@ -1,12 +1,12 @@
 /**
  * The phases of a placement group on one node, the transitions between them, and what each allows.
  *
- *                    owned             proven
+ *                    owned             synced
  *     dropped ----------------> syncing ----> ready <-----------+
  *        |                       ^ |          |  ^ |            | owned
  *        | restored        owned | | disowned |  | | disowned   |
  *        v                       | v          |  | +--------> leaving ---> dropped
- *       stray -------------------+ stray      |  | proven       |   handed-over
+ *       stray -------------------+ stray      |  | synced       |   handed-over
  *        |  handed-over               cut-off v  |              |
  *        +---------> dropped                  stale <-----------+ cut-off
  *
@@ -20,7 +20,7 @@
  *   failure timeout. Each may have accepted writes that the other lacks. The node behaves as in
  *   `syncing` until it has resynced with that replica. It is then `ready`, or `leaving` if it is no
  *   longer an owner. In that case it may also drop the group earlier, like a `stray`. If the node
- *   itself had an outage and no resync brings it in sync (replication/groups/held-groups.ts), the
+ *   itself had an outage and no resync brings it in sync (replication/groups/readiness.ts), the
  *   event `left-behind` makes it `syncing` or `stray`. It then waits for the stores of the
  *   replicas, as after a restart.
  * - `leaving`: the node is in sync, but no longer an owner. Everything still works. It drops the
@@ -36,36 +36,37 @@ import type { Write } from '../../engine/write/write.js'
 /** The phase of a group on this node, with the state that belongs to that phase. */
 export type GroupState =
   | { readonly phase: 'dropped' }
-  | {
-    readonly phase: 'syncing',
-    /**
-     * Peers that have sent a heartbeat since the sync began. Their earlier ones may be outdated.
-     */
-    readonly heard: Set<string>,
-    /** Peers that have reported since then which stores had the group and are gone. */
-    readonly told: Set<string>,
-    /** Whether a presence probe since then found no undiscovered peer. */
-    allDiscovered: boolean
-  }
+  | SyncingState
   | { readonly phase: 'ready' }
   | StaleState
   | { readonly phase: 'leaving' }
   | { readonly phase: 'stray' }
 
+/** All of this counts from when the group began to sync, because what came before is outdated. */
+export interface SyncingState {
+  readonly phase: 'syncing'
+  /** The peers that have sent a heartbeat. */
+  readonly sentHeartbeat: Set<string>
+  /** The peers that have reported which stores had the group and are gone. */
+  readonly sentRoster: Set<string>
+  /** Whether a presence probe has found no undiscovered peer. */
+  allDiscovered: boolean
+}
+
 export interface StaleState {
   readonly phase: 'stale'
   /**
    * The replicas that this node has yet to resync with. Each has a deadline on the monotonic clock,
-   * and what it may have according to its heartbeat. 'a proof' means that it is in sync, or is
-   * stale and so was.
+   * and what it may have according to its heartbeat. `all` means that it is in sync, or is stale
+   * and so was.
    */
-  readonly apart: Map<string, { readonly untilMs: number, has: 'nothing' | 'anything' | 'a proof' }>
+  readonly awaited: Map<string, { readonly untilMs: number, has: 'nothing' | 'some' | 'all' }>
   /** Whether a resync was skipped, because the group was about to be dropped. */
   hasSkippedResync?: true
   /** Set if this node has lost the network or was stalled since it was last in sync. */
   outage?: {
     /** The ids of the group's stores that were known to be absent when the outage ended. */
-    readonly missing: readonly string[],
+    readonly absent: readonly string[],
     /** Whether this node has since resynced with a replica that was in sync. */
     hasInSyncSource: boolean
   }
@@ -81,7 +82,7 @@ export type GroupEvent =
   /** Placement names other owners only. */
   | 'disowned'
   /** This node has every acknowledged write. */
-  | 'proven'
+  | 'synced'
   /**
    * A replica has returned after a silence longer than the failure timeout, and may have accepted
    * writes.
@@ -105,7 +106,7 @@ const TRANSITIONS: {
     restored: 'stray',
     owned: 'syncing',
     disowned: 'dropped',
-    proven: 'dropped',
+    synced: 'dropped',
     'cut-off': 'dropped',
     'left-behind': 'dropped',
     damaged: 'dropped',
@@ -115,7 +116,7 @@ const TRANSITIONS: {
     restored: 'syncing',
     owned: 'syncing',
     disowned: 'stray',
-    proven: 'ready',
+    synced: 'ready',
     'cut-off': 'syncing',
     'left-behind': 'syncing',
     damaged: 'syncing',
@@ -125,7 +126,7 @@ const TRANSITIONS: {
     restored: 'ready',
     owned: 'ready',
     disowned: 'leaving',
-    proven: 'ready',
+    synced: 'ready',
     'cut-off': 'stale',
     'left-behind': 'ready',
     damaged: 'syncing',
@@ -135,7 +136,7 @@ const TRANSITIONS: {
     restored: 'stale',
     owned: 'stale',
     disowned: 'stale',
-    proven: 'ready',
+    synced: 'ready',
     'cut-off': 'stale',
     'left-behind': 'syncing',
     damaged: 'syncing',
@@ -145,7 +146,7 @@ const TRANSITIONS: {
     restored: 'leaving',
     owned: 'ready',
     disowned: 'leaving',
-    proven: 'leaving',
+    synced: 'leaving',
     'cut-off': 'stale',
     'left-behind': 'leaving',
     damaged: 'stray',
@@ -155,7 +156,7 @@ const TRANSITIONS: {
     restored: 'stray',
     owned: 'syncing',
     disowned: 'stray',
-    proven: 'stray',
+    synced: 'stray',
     'cut-off': 'stray',
     'left-behind': 'stray',
     damaged: 'stray',
@@ -167,9 +168,9 @@ const INITIAL_STATES: {
   readonly [phase in PhaseName]: () => Extract<GroupState, { phase: phase }>
 } = {
   dropped: () => ({ phase: 'dropped' }),
-  syncing: () => ({ phase: 'syncing', heard: new Set(), told: new Set(), allDiscovered: false }),
+  syncing: () => ({ phase: 'syncing', sentHeartbeat: new Set(), sentRoster: new Set(), allDiscovered: false }),
   ready: () => ({ phase: 'ready' }),
-  stale: () => ({ phase: 'stale', apart: new Map() }),
+  stale: () => ({ phase: 'stale', awaited: new Map() }),
   leaving: () => ({ phase: 'leaving' }),
   stray: () => ({ phase: 'stray' })
 }
@@ -204,7 +205,7 @@ export function isReadHere (phase: Phase | undefined): boolean {
   return phase === 'ready'
 }
 
-/** The phases of a hand-over. A stale group may be handed over too (HeldGroups.isRunning). */
+/** The phases of a hand-over. A stale group may be handed over too (HeldGroups.isGoing). */
 export function isLeavingOrStray (phase: Phase | undefined): boolean {
   return phase === 'leaving' || phase === 'stray'
 }

@@ -35,7 +35,7 @@ export interface DrainParts {
   readonly writes: Pick<LocalWrites, 'close' | 'finish'>
   readonly confirmations: Pick<Confirmations, 'mute'>
   readonly peers: Pick<CachePeers, 'all'>
-  readonly strangers: Pick<UndiscoveredPeers, 'find'>
+  readonly undiscovered: Pick<UndiscoveredPeers, 'find'>
   readonly roster: Pick<Roster, 'missing'>
   /** Logs and publishes what is buffered. */
   readonly flush: () => void
@@ -150,13 +150,13 @@ export class Drain {
    * its data would be lost.
    */
   async #isAlone (): Promise<boolean> {
-    const { handOver, peers, strangers } = this.#parts
+    const { handOver, peers, undiscovered } = this.#parts
     const { store: { durable }, messenger: { transport } } = this.#context
     if (this.#expectsSuccessors || handOver.successors().length > 0) return false
     if (durable && !transport.connected) return true
     if (!durable && this.#hasOfflineReplica()) return false
     const known = peers.all().map(({ incarnation }) => incarnation)
-    return await strangers.find(known, { once: true })
+    return await undiscovered.find(known, { once: true })
       .then(found => found === 'nobody', () => durable)
   }
 

@@ -177,7 +177,7 @@ export class LeavingGroups {
     const { held, handOver, onFailed } = this.#parts
     this.#lastChecked = group
     await handOver.ifCovered(group, () => {
-      if (!this.#keepsAll) held.tell(group, 'handed-over')
+      if (!this.#keepsAll) held.apply(group, 'handed-over')
     }).catch(onFailed)
   }
 

@@ -85,8 +85,8 @@ export class MemberWatch {
     this.#places.set(member.id, member)
     if (joined || isOther) this.placeGroups()
     watch.heard(member) // before any goodbye: the peer may have handed its groups over
-    held.heard(member)
-    if (wasAway) held.met(member)
+    held.onHeartbeat(member)
+    if (wasAway) held.peerReturned(member)
     comparison.heard(member)
     moves.step()
   }
@@ -101,8 +101,8 @@ export class MemberWatch {
     if (this.#state !== 'running') return
     flush()
     for (const member of members) {
-      if (how === 'back') held.missed(member)
-      else if (how === 'gone') held.leftBehind(member)
+      if (how === 'back') held.outageEnded(member)
+      else if (how === 'gone') held.leftInOutage(member)
       else held.resyncs.goOnWithout(member.id)
     }
     // No peer heartbeat will trigger the next step.

@@ -57,7 +57,7 @@ class DeadStoreDropper {
   }
 
   /** Call it whenever the roster or the phase of a group may have changed. */
-  look (): void {
+  update (): void {
     const { membership, messenger, ports: { clock, timers }, timing } = this.#context
     const { roster, held, persister, keepsFetched } = this.#parts
     const isServed = (group: number): boolean => isInSync(held.phase(group))
@@ -80,7 +80,7 @@ class DeadStoreDropper {
     if (found.size === 0 || this.#closed) return
     this.#timer ??= timers.after(timing.heartbeatMs, () => {
       this.#timer = undefined
-      this.look()
+      this.update()
     })
   }
 
@@ -97,7 +97,7 @@ export interface RosterWatchParts extends DeadStoreDropperParts {
   readonly client: PeerClient
   readonly inSync: Pick<InSyncPeers, 'isLagging' | 'changes'>
   /** Called after each check of a view that has changed. */
-  readonly onLook: () => void
+  readonly onUpdate: () => void
   /** Called with the placement groups that have gone on without a store that had them. */
   readonly onLoss: (groups: readonly number[]) => void
   /** @throws StoreError */
@@ -129,7 +129,7 @@ export class RosterWatch {
   readonly lostGroups = new Set<number>()
   readonly remembered: StoreRegistration
   readonly #connection: Subscription
-  readonly #droppingOut: DeadStoreDropper
+  readonly #dropper: DeadStoreDropper
   /** The change counters of the view and of the in-sync peers, summed at the last check. */
   #viewVersion = -1
   /** Until it is set, this node does not yet hold the groups that its store has. */
@@ -160,7 +160,7 @@ export class RosterWatch {
     this.#context = context
     this.#parts = parts
     this.remembered = new StoreRegistration(context, parts.peers, parts.client)
-    this.#droppingOut = new DeadStoreDropper(context, parts, () => this.#saveSoon())
+    this.#dropper = new DeadStoreDropper(context, parts, () => this.#saveSoon())
     this.#connection = context.messenger.transport.onConnection(() => this.#age())
   }
 
@@ -175,7 +175,7 @@ export class RosterWatch {
    * and restarted alone, it would otherwise believe that it is the first node.
    */
   takePart (): void {
-    this.look()
+    this.update()
     this.#save()
     this.remembered.ask()
   }
@@ -193,7 +193,7 @@ export class RosterWatch {
     })
     const isCleared = this.#doubted.has(peer.id) && !this.#mayBeBehind(peer)
     if (isFilled === true || isCleared) this.#check(false)
-    this.look()
+    this.update()
     const theirs = this.#parts.peers.cacheOf(peer)
     if (theirs !== undefined) this.#parts.roster.heard(theirs.store.id, reportOf(peer, theirs))
   }
@@ -205,7 +205,7 @@ export class RosterWatch {
   }
 
   /** Call it whenever the view may have changed. */
-  look (): void {
+  update (): void {
     const version = this.#context.membership.viewVersion + this.#parts.inSync.changes
     const keepsFetched = this.#parts.keepsFetched()
     if (version === this.#viewVersion && keepsFetched === this.#keptFetched) return
@@ -217,7 +217,7 @@ export class RosterWatch {
   /** @param isLast whether this node is closing, and will not see what its peers take or become */
   #check (isLast: boolean): void {
     const { shape, store, self } = this.#context
-    const { roster, peers, held, inSync, onLook } = this.#parts
+    const { roster, peers, held, inSync, onUpdate } = this.#parts
     const own: RosterNode = {
       store: { id: store.id, durable: store.durable, node: self.id },
       life: self.incarnation,
@@ -258,7 +258,7 @@ export class RosterWatch {
     const isWhole = held.all.length > 0 && held.all.every(group => isInSync(held.phase(group)))
     if (isWhole && roster.forgetNear()) this.#saveSoon()
     this.#age()
-    onLook()
+    onUpdate()
   }
 
   /**
@@ -305,7 +305,7 @@ export class RosterWatch {
   /** An offline store counts as lost after some time, even if nothing else happens. */
   #age (): void {
     this.#aging?.cancel()
-    this.#droppingOut.look()
+    this.#dropper.update()
     const { roster, held } = this.#parts
     // Without a connection no heartbeats arrive, so silence means nothing.
     if (!this.#context.messenger.transport.connected) return
@@ -319,7 +319,7 @@ export class RosterWatch {
     }
     if (this.#closed || nextMs === Infinity) return
     this.#aging = this.#context.ports.timers.after(nextMs, () => {
-      this.look() // its node may be back without the cache by now
+      this.update() // its node may be back without the cache by now
       this.#age()
     })
   }
@@ -399,7 +399,7 @@ export class RosterWatch {
 
   /** Whether the current roster is saved. */
   get isSaved (): boolean {
-    this.look()
+    this.update()
     return this.#timer === undefined
   }
 
@@ -432,7 +432,7 @@ export class RosterWatch {
   close (): void {
     this.#closed = true
     this.remembered.close()
-    this.#droppingOut.close()
+    this.#dropper.close()
     this.#connection.close()
     this.#timer?.cancel()
     this.#aging?.cancel()

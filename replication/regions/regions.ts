@@ -253,7 +253,7 @@ export class Regions implements OtherRegions {
       for (const link of this.#links) link.forget(group)
       offers.soon()
     }
-    parts.held.listen({ taken: () => {}, dropped: forget, proven: forget })
+    parts.held.listen({ taken: () => {}, dropped: forget, synced: forget })
     this.#plan()
   }
 

@@ -46,6 +46,11 @@ const EMPTY_DIGEST = digestOf(new Map())
 /** One second, in units of versions. */
 const RESTAMP_BY = 1_000_000
 
+function ignoreRoster (): Undo {
+  const nothingMissing = { absent: [], damaged: [], missingNodes: 0 }
+  return patch(HeldGroups.prototype, 'rosterFacts', () => () => nothingMissing)
+}
+
 export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'gap-ignored',
@@ -279,7 +284,7 @@ export const READINESS_MUTANTS: readonly Mutant[] = [
     plant: () =>
       undoAll(
         patch(UndiscoveredPeers.prototype, 'find', () => () => Promise.resolve('nobody')),
-        patch(HeldGroups.prototype, 'waits', () => () => false)
+        ignoreRoster()
       )
   },
   {
@@ -305,7 +310,7 @@ export const READINESS_MUTANTS: readonly Mutant[] = [
     breaks: 'a placement group begins anew without the stores that had it',
     seeds: 60,
     from: 59,
-    plant: () => patch(HeldGroups.prototype, 'waits', () => () => false)
+    plant: ignoreRoster
   },
   {
     name: 'phase-unchecked-at-server',

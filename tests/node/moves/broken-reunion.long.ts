@@ -130,6 +130,22 @@ test('the next life of a holder is fetched from before anything is "not found"',
   t.is((await cluster.scan(cluster.cache('a'), 'a')).size, KEYS.length)
 })
 
+test('a resync after an outage does not count without the roster (SPEC R19)', async t => {
+  const cluster = await outage(t, ['b'], 2)
+  await write(cluster)
+  const transport = cluster.transports.get('a') as Transport
+  const publish = transport.publish.bind(transport)
+  transport.publish = (subject, bytes, ...rest) =>
+    (subject.includes('.ae.') && Buffer.from(bytes).includes('roster')) ||
+    publish(subject, bytes, ...rest)
+  cluster.network.reconnect('a')
+  await cluster.time.advance(10_000)
+  t.regex(cluster.node('a').waitsFor ?? '', /^a is still fetching the writes .* that b accepted/)
+  transport.publish = publish
+  await cluster.untilSettled()
+  t.is((await cluster.scan(cluster.cache('a'), 'a')).size, KEYS.length)
+})
+
 test('a holder that is back without its disk before the exchange is a loss (SPEC R22)', async t => {
   const cluster = await outage(t, ['b'], 2)
   await write(cluster)

@@ -49,7 +49,7 @@ test('a node that takes a group asks for its deltas without delay (SPEC R20)', a
   cluster.insides.get('b')?.replicas.get(CACHE)?.replicator.held.listen({
     taken: () => taken.add(clock.monotonicMs()),
     dropped () {},
-    proven () {}
+    synced () {}
   })
   const transport = cluster.transports.get('b')
   if (transport === undefined) return t.fail('b has no transport')

@@ -15,7 +15,7 @@ function isFragmentAfter (...events: ReadonlyArray<GroupEvent | 'fetched'>): boo
   const held = new HeldGroups(context as unknown as CacheContext, {} as never, {} as never)
   for (const event of events) {
     if (event === 'fetched') held.fetchedWhole(0)
-    else held.tell(0, event)
+    else held.apply(0, event)
   }
   return held.isFragment(0)
 }
@@ -23,7 +23,7 @@ function isFragmentAfter (...events: ReadonlyArray<GroupEvent | 'fetched'>): boo
 test('a group that began empty is a fragment until it is whole or dropped (SPEC R4)', t => {
   t.true(isFragmentAfter('owned', 'disowned'))
   t.false(isFragmentAfter('owned', 'fetched', 'disowned'))
-  t.false(isFragmentAfter('owned', 'proven', 'cut-off', 'left-behind', 'disowned'))
+  t.false(isFragmentAfter('owned', 'synced', 'cut-off', 'left-behind', 'disowned'))
   t.false(isFragmentAfter('owned', 'disowned', 'handed-over'))
 })
 

@@ -3,7 +3,7 @@ import test from 'ava'
 import { isLeavingOrStray, isInSync, PHASES, nextState, type GroupEvent,
   type GroupState } from '../../../replication/membership/phases.js'
 
-const EVENTS: readonly GroupEvent[] = ['restored', 'owned', 'disowned', 'proven', 'cut-off',
+const EVENTS: readonly GroupEvent[] = ['restored', 'owned', 'disowned', 'synced', 'cut-off',
   'left-behind', 'handed-over']
 
 const follow = (...events: GroupEvent[]): string[] => {
@@ -12,7 +12,7 @@ const follow = (...events: GroupEvent[]): string[] => {
 }
 
 test('a group goes from dropped over syncing, ready and leaving back to dropped', t => {
-  t.deepEqual(follow('owned', 'proven', 'disowned', 'handed-over'), [
+  t.deepEqual(follow('owned', 'synced', 'disowned', 'handed-over'), [
     'syncing',
     'ready',
     'leaving',
@@ -32,7 +32,7 @@ test('a group that the store had is a stray until placement names this node an o
 })
 
 test('a group that was cut off is unproven until it is exchanged (SPEC R19)', t => {
-  t.deepEqual(follow('owned', 'cut-off', 'proven', 'cut-off', 'cut-off', 'proven'), [
+  t.deepEqual(follow('owned', 'cut-off', 'synced', 'cut-off', 'cut-off', 'synced'), [
     'syncing',
     'syncing',
     'ready',
@@ -40,18 +40,18 @@ test('a group that was cut off is unproven until it is exchanged (SPEC R19)', t 
     'stale',
     'ready'
   ])
-  t.is(follow('owned', 'proven', 'cut-off', 'disowned').at(-1), 'stale')
-  t.is(follow('owned', 'proven', 'disowned', 'cut-off').at(-1), 'stale')
+  t.is(follow('owned', 'synced', 'cut-off', 'disowned').at(-1), 'stale')
+  t.is(follow('owned', 'synced', 'disowned', 'cut-off').at(-1), 'stale')
 })
 
 test('a group that leaves keeps its proof, and one without gets none by leaving', t => {
-  t.deepEqual(follow('owned', 'proven', 'disowned', 'owned'), [
+  t.deepEqual(follow('owned', 'synced', 'disowned', 'owned'), [
     'syncing',
     'ready',
     'leaving',
     'ready'
   ])
-  t.deepEqual(follow('owned', 'disowned', 'proven', 'owned'), [
+  t.deepEqual(follow('owned', 'disowned', 'synced', 'owned'), [
     'syncing',
     'stray',
     'stray',
@@ -64,8 +64,8 @@ test('a group is never dropped unproved', t => {
     t.is(nextState({ phase }, 'handed-over').phase, phase)
   }
   t.is(follow('owned', 'handed-over').at(-1), 'syncing')
-  // It is handed over only where other nodes own it (HeldGroups.isRunning).
-  t.is(follow('owned', 'proven', 'cut-off', 'handed-over').at(-1), 'dropped')
+  // It is handed over only where other nodes own it (HeldGroups.isGoing).
+  t.is(follow('owned', 'synced', 'cut-off', 'handed-over').at(-1), 'dropped')
 })
 
 test('only ready and leaving replicas are proven (SPEC R18)', t => {
@@ -77,8 +77,8 @@ test('only ready and leaving replicas are proven (SPEC R18)', t => {
 test('an event that changes nothing returns the very state, with what it remembers', t => {
   const state: GroupState = {
     phase: 'syncing',
-    heard: new Set(['b']),
-    told: new Set(),
+    sentHeartbeat: new Set(['b']),
+    sentRoster: new Set(),
     allDiscovered: true
   }
   for (const event of EVENTS) {
@@ -91,8 +91,8 @@ test('a group that begins to sync again has heard nobody', t => {
   const syncing = nextState({ phase: 'stray' }, 'owned')
   t.deepEqual(syncing, {
     phase: 'syncing',
-    heard: new Set(),
-    told: new Set(),
+    sentHeartbeat: new Set(),
+    sentRoster: new Set(),
     allDiscovered: false
   })
 })

@@ -37,7 +37,7 @@ test('a store that was given its first entries while it fetched is waited for (S
     roster,
     keepsFetched: () => true,
     inSync: { changes: 0 },
-    onLook: () => {},
+    onUpdate: () => {},
     held: { all: [], phase: () => undefined },
     peers: {
       all: () => members,
@@ -50,7 +50,7 @@ test('a store that was given its first entries while it fetched is waited for (S
   watch.heard({ ...peer, count: 2 })
   members.pop()
   view.viewVersion++
-  watch.look()
+  watch.update()
   t.deepEqual(roster.missing(0).map(({ id }) => id), ['of b'])
   watch.close()
 })

@@ -1,7 +1,7 @@
 /** Placement groups are fetched chunk by chunk, and marked until then. */
 import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
-import { fetchGroups } from '../../../replication/rebalance/group-moves.js'
+import { fetchGroups } from '../../../replication/rebalance/group-fetcher.js'
 import { MovingGroups } from '../../../replication/repair/exchange.js'
 
 /** Fetches 30 groups; the exchange of the chunk with group 8 fails with this. */

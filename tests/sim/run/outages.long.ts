@@ -3,7 +3,7 @@
  * (verification/sim/plan-scenarios.ts).
  */
 import test from 'ava'
-import { PendingResyncs } from '../../../replication/groups/held-groups.js'
+import { PendingResyncs } from '../../../replication/groups/pending-resyncs.js'
 import { patch } from '../../../verification/sim/patch.js'
 import { newcomersPlanOf, outagePlanOf } from '../../../verification/sim/plan-scenarios.js'
 import { runPlan } from '../../../verification/sim/run-seed.js'

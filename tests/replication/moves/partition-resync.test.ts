@@ -1,0 +1,62 @@
+/** A resync takes few round trips in a row, and fetches what all replicas have only once. */
+import { setImmediate as roundTrip } from 'node:timers/promises'
+import test from 'ava'
+import { limitsWith } from '../../../engine/limits.js'
+import { PartitionResync,
+  type PartitionResyncParts } from '../../../replication/rebalance/partition-resync.js'
+
+/** The requests that were under way together in each round trip, and the replicas that count. */
+async function roundTripsWith (peers: readonly string[], late = '') {
+  const roundTrips: string[] = []
+  const sentRoster = new Set<string>()
+  const exchanged: string[] = []
+  const asked = new Map<string, () => void>()
+  const ask = (what: string) => new Promise<void>(resolve => asked.set(what, resolve))
+  const resyncs = {
+    plan: (busy: Map<string, unknown>) =>
+      new Map(
+        peers.filter(peer => !busy.has(peer) && !exchanged.includes(peer)).map(peer => [peer, [0]])
+      ),
+    needsRoster: (peer: string) => !sentRoster.has(peer),
+    rosterReceived: (peer: string) => sentRoster.add(peer),
+    waitingFor: () => [0],
+    resynced: (_: number, peer: string) => exchanged.push(peer)
+  }
+  const resync = new PartitionResync({
+    moving: { postponed: new Set() },
+    held: { resyncs, contactLosses: 0 } as unknown as PartitionResyncParts['held'],
+    canAsk: peer => peer !== late || roundTrips.length > 0,
+    fetcher: {
+      fetchRoster: peer => ask(`roster ${peer}`).then(() => true),
+      prefetch: (_, groups) => Promise.resolve(groups),
+      fetch: (peer, _, fetched) => ask(`fetch ${peer}`).then(() => fetched(0, true)),
+      catchUp: fetched => Promise.resolve(new Set(fetched))
+    },
+    onFailed: error => roundTrips.push(String(error)),
+    onEnded: () => {}
+  }, limitsWith({ maxPeersAtOnce: 3 }))
+  resync.step()
+  while (asked.size > 0) {
+    roundTrips.push([...asked.keys()].join(', '))
+    for (const answer of asked.values()) answer()
+    asked.clear()
+    await roundTrip()
+    if (late !== '') resync.step()
+  }
+  return { roundTrips, exchanged }
+}
+
+test('replicas are asked concurrently, and one is fetched from first (SPEC R19)', async t => {
+  t.deepEqual(await roundTripsWith(['a', 'b', 'c', 'd']), {
+    roundTrips: ['roster a, roster b, roster c', 'fetch a', 'fetch b, fetch c, roster d',
+      'fetch d'],
+    exchanged: ['a', 'b', 'c', 'd']
+  })
+})
+
+test('a replica that returns later is asked beside the first one (SPEC R19)', async t => {
+  t.deepEqual(await roundTripsWith(['a', 'b'], 'b'), {
+    roundTrips: ['roster a', 'fetch a, roster b', 'fetch b'],
+    exchanged: ['a', 'b']
+  })
+})
