@@ -22,10 +22,10 @@ const VIRTUAL = 'tests/{sim,fuzz}/**/*.long.js'
 const ONLY_NEW_SERVER = 'tests/**/*.nats215.long.js'
 /** These depend on how the server behaves, so they run on both versions. */
 const BOTH_SERVERS = ['tests/replication/{transport,messages}/**/*.long.js',
-  'tests/replication/membership/strangers.long.js', 'tests/replication/regions/gateway.long.js',
-  'tests/node/{nats,connection}.long.js', 'tests/node/observe/health.long.js',
-  'tests/node/cache/fields-nats.long.js', 'tests/node/tracing/over-nats.long.js',
-  'tests/{acceptance,cli,real}/**/*.long.js']
+  'tests/replication/membership/presence-probe.long.js',
+  'tests/replication/regions/gateway.long.js', 'tests/node/{nats,connection}.long.js',
+  'tests/node/observe/health.long.js', 'tests/node/cache/fields-nats.long.js',
+  'tests/node/tracing/over-nats.long.js', 'tests/{acceptance,cli,real}/**/*.long.js']
 
 /** What CI has no time for: the longest files, and those that only show that a tool still runs. */
 const NOT_IN_CI = ['tests/{bench,chaos}/**/*.long.js', 'tests/real/planted.long.js',

@@ -34,7 +34,7 @@ export async function withShortStart<T> (
 ): Promise<T> {
   const undo = [
     patch(RosterWatch.prototype, 'update', method => gathered(scheduler, method)),
-    patch(RosterWatch.prototype, 'heard', method => gathered(scheduler, method)),
+    patch(RosterWatch.prototype, 'onHeartbeat', method => gathered(scheduler, method)),
     patch(MemberWatch.prototype, 'placeGroups', method => gathered(scheduler, method)),
     patch(GroupMoves.prototype, 'step', method => gathered(scheduler, method))
   ]

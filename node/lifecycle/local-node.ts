@@ -55,7 +55,7 @@ import { Departures, NodeSelf, nodeStatus, PlaceChanges } from './node-state.js'
 interface Peer {
   readonly incarnation: number
   /** By cache, the list that was last sent to this peer. */
-  readonly told: Map<string, readonly DeadLetterCache[]>
+  readonly sent: Map<string, readonly DeadLetterCache[]>
   isBusy: boolean
 }
 
@@ -66,13 +66,13 @@ function shareDeadLetterCaches (
 ): void {
   const peers = new Map<string, Peer>()
 
-  async function share ({ id, caches }: Member, { told }: Peer): Promise<void> {
+  async function share ({ id, caches }: Member, { sent }: Peer): Promise<void> {
     for (const [cache, { deadLetterCaches: { all } }] of replicas) {
-      if (!Object.hasOwn(caches, cache) || told.get(cache) === all) continue
-      for (const named of new Set(all).difference(new Set(told.get(cache)))) {
+      if (!Object.hasOwn(caches, cache) || sent.get(cache) === all) continue
+      for (const named of new Set(all).difference(new Set(sent.get(cache)))) {
         await requests.ask(id, 'addDeadLetters', { cache, ...named })
       }
-      told.set(cache, all)
+      sent.set(cache, all)
     }
   }
 
@@ -80,7 +80,7 @@ function shareDeadLetterCaches (
   membership.onHeartbeat(member => {
     const { id, incarnation } = member
     if (peers.get(id)?.incarnation !== incarnation) {
-      peers.set(id, { incarnation, told: new Map(), isBusy: false })
+      peers.set(id, { incarnation, sent: new Map(), isBusy: false })
     }
     const peer = peers.get(id) as Peer
     if (peer.isBusy) return
@@ -350,7 +350,7 @@ export class Readiness {
    * ready in the next turn of the event loop: when a member leaves, one cache may look complete
    * while the next is about to get more placement groups.
    */
-  look (): void {
+  check (): void {
     if (this.#waiting.size === 0 || this.#waitsFor() !== undefined) return
     this.#timer ??= this.#timers.after(0, () => {
       this.#timer = undefined
@@ -382,7 +382,7 @@ export class Readiness {
       await new Promise<void>((resolve, reject) => {
         const waiting = { resolve, reject }
         this.#waiting.add(waiting)
-        this.look()
+        this.check()
         const timer = timeoutMs === undefined ? undefined : this.#timers.after(
           timeoutMs,
           () => {
@@ -549,7 +549,7 @@ export class LocalNode implements MillpondNode {
     const clock = this.#clock = new HybridClock(ports.clock, limits, membership.time)
     const readiness = this.#readiness = new Readiness(ports, () => this.waitsFor)
     // the peer may not run a cache that this node waits for
-    membership.onHeartbeat(() => readiness.look())
+    membership.onHeartbeat(() => readiness.check())
     const placeChanges = this.#placeChanges = new PlaceChanges(context, {
       self,
       membership,
@@ -637,7 +637,7 @@ export class LocalNode implements MillpondNode {
     shareDeadLetterCaches(this.#membership, this.#replicas, this.#caches.requests)
     const anyCount = { maxCountAgeMs: Number.MAX_SAFE_INTEGER }
     void this.#departures.adopt(this.name, peer => this.#caches.statusOf(peer, anyCount))
-    this.#readiness.look()
+    this.#readiness.check()
     const nats = natsAccessOf(transport)
     if (nats !== undefined) this.#stopApi = api?.serveApi(nats, this.#apiHost())
   }
@@ -678,7 +678,7 @@ export class LocalNode implements MillpondNode {
           this.#context.onEvent(event)
           if (event.type === 'store-committed') this.#placeChanges.save()
           if (event.type === 'group-phase' || event.type === 'store-committed') {
-            this.#readiness.look()
+            this.#readiness.check()
           }
         },
         cache,

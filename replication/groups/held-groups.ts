@@ -193,7 +193,9 @@ export class HeldGroups {
   /** Recomputes the owners. Call this whenever the view has changed. */
   reconcile (): void {
     const { self, membership, ports: { clock } } = this.#context
-    if (this.#hasGrace) this.#graceUntilMs ??= clock.monotonicMs() + membership.pace.failureTimeoutMs
+    if (this.#hasGrace) {
+      this.#graceUntilMs ??= clock.monotonicMs() + membership.pace.failureTimeoutMs
+    }
     this.#owners = this.#placement.among(this.#peers.places())
     this.#owners.forEach((owners, group) =>
       this.apply(group, owners.includes(self.id) ? 'owned' : 'disowned')

@@ -36,7 +36,7 @@ export type Completeness = 'all' | 'part' | 'unsure'
 const BY_COMPLETENESS: readonly Completeness[] = ['unsure', 'part', 'all']
 
 export interface KnownStore extends NodeStore {
-  readonly told: HeartbeatId
+  readonly lastHeartbeat: HeartbeatId
   /** The last incarnations that used the store, the latest last. */
   readonly lives: readonly number[]
   /** Whether the store is not expected to return. */
@@ -64,7 +64,7 @@ export function unknownStore (id: string, node: string): KnownStore {
     node,
     durable: true,
     lives: [],
-    told: { openedMs: 0, count: 0 },
+    lastHeartbeat: { openedMs: 0, count: 0 },
     isLost: false,
     isMoved: false,
     groups: new Map()
@@ -94,9 +94,9 @@ export function maxCompleteness (a: Completeness, b: Completeness | undefined): 
  * lost do not know that number.
  */
 export function compareStores (a: KnownStore, b: KnownStore): number {
-  const heartbeatOf = ({ told: { count } }: KnownStore): number =>
+  const heartbeatOf = ({ lastHeartbeat: { count } }: KnownStore): number =>
     a.isLost || b.isLost ? count : count % HEARTBEATS_UNTIL_LOSS
-  return a.told.openedMs - b.told.openedMs || heartbeatOf(a) - heartbeatOf(b)
+  return a.lastHeartbeat.openedMs - b.lastHeartbeat.openedMs || heartbeatOf(a) - heartbeatOf(b)
 }
 
 /**
@@ -110,7 +110,7 @@ const HEARTBEATS_UNTIL_LOSS = 2 ** 40
  * An id that is later than every heartbeat that the store has sent so far, whichever node received
  * it.
  */
-export function finalHeartbeatId ({ told: { openedMs, count } }: KnownStore): HeartbeatId {
+export function finalHeartbeatId ({ lastHeartbeat: { openedMs, count } }: KnownStore): HeartbeatId {
   return { openedMs, count: (returnsIn(count) + 1) * HEARTBEATS_UNTIL_LOSS - 1 }
 }
 
@@ -119,8 +119,8 @@ export function finalHeartbeatId ({ told: { openedMs, count } }: KnownStore): He
  * @param known the state of the store, as this node or another one knows it
  */
 export function idAfterLosses (known: KnownStore | undefined, heartbeat: HeartbeatId): HeartbeatId {
-  if (known?.told.openedMs !== heartbeat.openedMs) return heartbeat
-  return withReturns(heartbeat, returnsIn(known.told.count) + (known.isLost ? 1 : 0))
+  if (known?.lastHeartbeat.openedMs !== heartbeat.openedMs) return heartbeat
+  return withReturns(heartbeat, returnsIn(known.lastHeartbeat.count) + (known.isLost ? 1 : 0))
 }
 
 function withReturns ({ openedMs, count }: HeartbeatId, returns: number): HeartbeatId {
@@ -146,9 +146,9 @@ export function mergeStores (a: KnownStore, b: KnownStore): KnownStore {
   }
   return {
     ...later,
-    told: later.told.openedMs === earlier.told.openedMs
-      ? withReturns(later.told, returnsIn(earlier.told.count))
-      : later.told,
+    lastHeartbeat: later.lastHeartbeat.openedMs === earlier.lastHeartbeat.openedMs
+      ? withReturns(later.lastHeartbeat, returnsIn(earlier.lastHeartbeat.count))
+      : later.lastHeartbeat,
     lives: lastIncarnations(earlier.lives, later.lives),
     isLost: later.isLost || (isSame && earlier.isLost),
     isMoved: later.isMoved || earlier.isMoved || later.node !== earlier.node,
@@ -234,9 +234,9 @@ export type RosterSync = 'in-sync' | 'unconfirmed' | 'behind'
 export interface RosterNode {
   readonly store: NodeStore
   /** The incarnation of the node. */
-  readonly life: number
+  readonly incarnation: number
   /** The heartbeat that this information is from. */
-  readonly told: HeartbeatId
+  readonly lastHeartbeat: HeartbeatId
   readonly groups: ReadonlyMap<number, RosterHas>
   /** Whether it reports being ready for any group, even if `groups` does not count it as ready. */
   readonly serves?: boolean
@@ -301,12 +301,12 @@ export class Absences {
     this.#absences.delete(id)
   }
 
-  isThere (id: string): void {
+  markPresent (id: string): void {
     const absence = this.#absences.get(id)
     if (absence !== undefined) absence.backMs ??= this.#clock.monotonicMs()
   }
 
-  isAway (id: string): void {
+  markAbsent (id: string): void {
     const nowMs = this.#clock.monotonicMs()
     const { sinceMs = nowMs, backMs = nowMs } = this.#absences.get(id) ?? {}
     const thereMs = nowMs - backMs
@@ -483,7 +483,7 @@ export class OutOfSync {
    * @param others the id and the placement groups of each store, except this node's
    * @returns whether anything changed
    */
-  look (
+  update (
     nodes: readonly RosterNode[],
     others: Iterable<readonly [store: string, groups: Iterable<number>]>
   ): boolean {
@@ -534,6 +534,7 @@ const SavedRoster = v.object({
     durable: v.boolean(),
     /** Stored rosters of the same schema version may lack this. */
     lives: v.optional(v.array(v.count), []),
+    /** The id of its last heartbeat. */
     told: v.tuple([v.number(), v.number()]),
     isLost: v.boolean(),
     isMoved: v.boolean(),
@@ -567,12 +568,12 @@ export function rosterText (
     ...damaged.length > 0 && { damaged },
     ...behind.length > 0 && { behind },
     ...dropped.length > 0 && { dropped },
-    stores: stores.map(({ told, groups, ...store }) => {
+    stores: stores.map(({ lastHeartbeat, groups, ...store }) => {
       const those = (which: Completeness): number[] =>
         [...groups].filter(([, completeness]) => completeness === which).map(([group]) => group)
       return {
         ...store,
-        told: [told.openedMs, told.count],
+        told: [lastHeartbeat.openedMs, lastHeartbeat.count],
         groups: { all: those('all'), part: those('part'), unsure: those('unsure') }
       }
     })
@@ -587,7 +588,7 @@ export function rosterText (
 export function unknownRoster (groups: Iterable<number>, nowMs: number): string {
   return rosterText([{
     ...unknownStore(UNNAMED_STORES.id, UNNAMED_STORES.node),
-    told: { openedMs: nowMs, count: 0 },
+    lastHeartbeat: { openedMs: nowMs, count: 0 },
     isNear: true,
     groups: new Map([...groups].map(group => [group, 'all']))
   }])
@@ -606,7 +607,7 @@ export function rosterFrom (
   if (!parsed.success) throw new SyntaxError('the list of known stores is malformed')
   const stores = parsed.output.stores.map(({ told: [openedMs, count], groups, ...store }) => ({
     ...store,
-    told: { openedMs, count },
+    lastHeartbeat: { openedMs, count },
     groups: new Map(
       (['unsure', 'part', 'all'] as const).flatMap(completeness =>
         groups[completeness].map(group => [group, completeness] as const)

@@ -105,10 +105,10 @@ export class Roster {
    * Records the id of the latest heartbeat of a store in view. Its content is applied with the next
    * view.
    */
-  heard (id: string, told: HeartbeatId): void {
+  onHeartbeat (id: string, lastHeartbeat: HeartbeatId): void {
     const known = this.#stores.get(id)
     if (known === undefined || !this.#inView.has(id)) return
-    this.#stores.set(id, { ...known, told: idAfterLosses(known, told) })
+    this.#stores.set(id, { ...known, lastHeartbeat: idAfterLosses(known, lastHeartbeat) })
   }
 
   /**
@@ -117,7 +117,7 @@ export class Roster {
    * @param replicas the configured number of replicas
    * @returns whether the roster must be saved
    */
-  look (nodes: readonly RosterNode[], replicas: number): boolean {
+  update (nodes: readonly RosterNode[], replicas: number): boolean {
     this.#without = this.#options.without?.() ?? NO_NODES
     // Save whenever the set of stores in view changes. That also saves the latest heartbeat ids of
     // the rest.
@@ -125,7 +125,7 @@ export class Roster {
       nodes.some(({ store }) => !this.#inView.has(store.id))
     this.#inView = new Map(nodes.map(({ store }) => [store.id, store.node]))
     const ready = new Map<number, number>()
-    for (const { store, life, told, groups, serves } of nodes) {
+    for (const { store, incarnation, lastHeartbeat, groups, serves } of nodes) {
       const before = this.#stores.get(store.id)
       const having = new Map<number, Completeness>()
       for (const [group, has] of groups) {
@@ -135,9 +135,9 @@ export class Roster {
       if (serves === true) this.#absences.serves(store.id)
       const isMoved = before !== undefined && (before.isMoved || before.node !== store.node)
       this.#near.delete(store.id)
-      const heard = idAfterLosses(before, told)
-      const lives = lastIncarnations(before?.lives ?? [], [life])
-      this.#put({ ...store, lives, told: heard, isLost: false, isMoved, groups: having })
+      const id = idAfterLosses(before, lastHeartbeat)
+      const lives = lastIncarnations(before?.lives ?? [], [incarnation])
+      this.#put({ ...store, lives, lastHeartbeat: id, isLost: false, isMoved, groups: having })
     }
     const covered = new Set([...ready].filter(([, count]) => count >= replicas).map(([of]) => of))
     for (const store of this.#away()) this.#leaveOut(store, covered)
@@ -150,7 +150,7 @@ export class Roster {
     this.#forgetRepaired(nodes)
     const others = this.#stores.values().filter(({ id }) => id !== this.#options.self.id)
       .map(({ id, groups }) => [id, groups.keys()] as const)
-    if (this.#outOfSync.look(nodes, others)) this.#changed = true
+    if (this.#outOfSync.update(nodes, others)) this.#changed = true
     return this.#changed
   }
 
@@ -240,9 +240,9 @@ export class Roster {
     )
     this.#replaced.clear()
     for (const store of [...this.#stores.values()]) {
-      if (this.#inView.has(store.id) || this.isOffline(store)) this.#absences.isThere(store.id)
+      if (this.#inView.has(store.id) || this.isOffline(store)) this.#absences.markPresent(store.id)
       else {
-        this.#absences.isAway(store.id)
+        this.#absences.markAbsent(store.id)
         if (!names.has(store.node) || store.isLost) continue
         if (store.durable) this.#replaced.add(store.id)
         else this.#put({ ...store, isLost: true })
@@ -418,7 +418,9 @@ export class Roster {
     const given = this.#away().filter(({ id, node, groups, isLost }) =>
       (id === named || node === named) && (!isLost || groups.size > 0 || this.#near.has(id))
     )
-    for (const store of given) this.#put({ ...store, told: finalHeartbeatId(store), isLost: true })
+    for (const store of given) {
+      this.#put({ ...store, lastHeartbeat: finalHeartbeatId(store), isLost: true })
+    }
     const damaged = this.#present().filter(({ id, node }) =>
       (id === named || node === named) && this.#damage.accept(node)
     )
@@ -479,11 +481,11 @@ export class Roster {
       const known = this.#stores.get(store.id)
       if (this.#inView.has(store.id)) {
         // The store is present, even if the other node remembers it as lost.
-        const told = known && idAfterLosses(store, known.told)
-        this.#changed ||= told?.count !== known?.told.count
-        if (known === undefined || told === undefined) continue
+        const lastHeartbeat = known && idAfterLosses(store, known.lastHeartbeat)
+        this.#changed ||= lastHeartbeat?.count !== known?.lastHeartbeat.count
+        if (known === undefined || lastHeartbeat === undefined) continue
         this.#stores.set(store.id, { ...known, lives: lastIncarnations(store.lives, known.lives) })
-        this.heard(store.id, told)
+        this.onHeartbeat(store.id, lastHeartbeat)
         for (const of of known.groups.keys()) {
           if (store.groups.get(of) === 'all') this.#knownComplete.add(of)
         }

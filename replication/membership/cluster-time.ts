@@ -106,7 +106,7 @@ export class ClusterTime implements SharedTime {
     if (heard.offsetsMs.length > intervals.clockBeats) heard.offsetsMs.shift()
     heard.heardMs = nowMs
     this.#heard.set(id, heard)
-    this.look()
+    this.check()
   }
 
   /**
@@ -162,7 +162,7 @@ export class ClusterTime implements SharedTime {
    * Recomputes the median. Call this periodically: silent clocks expire, and the local clock may
    * have been set.
    */
-  look (): void {
+  check (): void {
     const { clock, self } = this.#options
     const nowMs = clock.monotonicMs()
     for (const [id, { heardMs }] of this.#heard) {
@@ -207,7 +207,7 @@ export class ClockWatch {
    * Call this periodically. Events are rate-limited, in case the clock keeps crossing the
    * threshold.
    */
-  look (): void {
+  check (): void {
     const { clock, time, onEvent } = this.#options
     const aheadMs = time.isShared ? Math.round(clock.wallMs() - time.nowMs()) : 0
     const { clockDiffersMs, clockAgreesMs, timingToldMs } = intervals

@@ -241,7 +241,7 @@ export class ClusterPace {
    * Call this whenever a member joins, leaves or changes its timing. Also call it periodically, to
    * emit an event that the rate limit has held back.
    */
-  look (members: Iterable<Member>): void {
+  check (members: Iterable<Member>): void {
     const { configured, self } = this.#options
     const all = [...members]
     const own = 'id' in self || all.length === 0 ? configured : self.minimumPace

@@ -226,7 +226,7 @@ export class HeartbeatWire {
       onEvent({ type: 'message-refused', subject: subjects.heartbeat(id), reason: 'shape' })
     } else if (reading.is === 'read') {
       this.unread.delete(id)
-      onHeartbeat(id, reading.beat)
+      onHeartbeat(id, reading.heartbeat)
     } else if (reading.is === 'unread' && reading.incarnation !== self?.incarnation) {
       this.unread.add({ id, incarnation: reading.incarnation })
     }
@@ -285,7 +285,7 @@ export class OwnHeartbeats {
   #cooldown: Timer | undefined
   /** Whether a hello has arrived since the last heartbeat. */
   #isAsked = false
-  #beating = false
+  #isSending = false
   /** When the last heartbeat was sent, on the monotonic clock. */
   #sentMs = 0
 
@@ -293,18 +293,18 @@ export class OwnHeartbeats {
     this.#options = options
   }
 
-  get beating (): boolean {
-    return this.#beating
+  get isSending (): boolean {
+    return this.#isSending
   }
 
   start (): void {
-    this.#beating = true
+    this.#isSending = true
     this.#heartbeat()
   }
 
   /** Schedules an extra heartbeat, if heartbeats have started. Several calls share one. */
   soon (): void {
-    if (!this.#beating || this.#soon !== undefined) return
+    if (!this.#isSending || this.#soon !== undefined) return
     const { ports: { timers }, timing } = this.#options
     this.#soon = timers.after(heartbeatSoonMs(timing), () => {
       this.#soon = undefined
@@ -314,7 +314,7 @@ export class OwnHeartbeats {
 
   /** Answers a hello with a heartbeat, at a limited rate. */
   answer (): void {
-    if (!this.#beating) return
+    if (!this.#isSending) return
     this.#isAsked = true
     if (this.#cooldown !== undefined) return
     this.soon()
@@ -328,7 +328,7 @@ export class OwnHeartbeats {
   #heartbeat (): void {
     this.#isAsked = false
     this.#next?.cancel()
-    if (!this.#beating) return
+    if (!this.#isSending) return
     const { ports: { clock, timers }, timing, send } = this.#options
     this.#sentMs = clock.monotonicMs()
     send(false)
@@ -337,7 +337,7 @@ export class OwnHeartbeats {
 
   /** Sends a heartbeat now, if heartbeats have started. */
   now (): void {
-    if (this.#beating) this.#heartbeat()
+    if (this.#isSending) this.#heartbeat()
   }
 
   /** Sends a heartbeat if its timer is a whole interval late. */
@@ -348,11 +348,11 @@ export class OwnHeartbeats {
 
   /** Stops, and sends a goodbye if heartbeats had started. */
   close (): void {
-    const wasBeating = this.#beating
-    this.#beating = false
+    const wasSending = this.#isSending
+    this.#isSending = false
     this.#next?.cancel()
     this.#soon?.cancel()
     this.#cooldown?.cancel()
-    if (wasBeating) this.#options.send(true)
+    if (wasSending) this.#options.send(true)
   }
 }

@@ -622,7 +622,7 @@ function includedGroups ({ held }: CacheState, isIncluded: IsIncluded): CompactG
  */
 
 export type HeartbeatReading =
-  | { readonly is: 'read', readonly beat: Heartbeat }
+  | { readonly is: 'read', readonly heartbeat: Heartbeat }
   /** A partial heartbeat whose base is missing. It shows only that this incarnation is alive. */
   | { readonly is: 'unread', readonly incarnation: number }
   /** A partial heartbeat that is not newer than its base. */
@@ -631,7 +631,7 @@ export type HeartbeatReading =
 
 interface HeartbeatBase {
   readonly id: string
-  readonly beat: Heartbeat
+  readonly heartbeat: Heartbeat
   readonly count: number
   readonly heardMs: number
 }
@@ -658,7 +658,7 @@ export class HeartbeatReader {
     if (base === undefined || !this.fits(compact, base.count)) {
       return { is: 'unread', incarnation: compact.incarnation }
     }
-    return this.#keep(id, this.#applyPartial(base.beat, compact), nowMs)
+    return this.#keep(id, this.#applyPartial(base.heartbeat, compact), nowMs)
   }
 
   /** Whether a partial heartbeat includes all changes after the heartbeat with this count. */
@@ -668,8 +668,8 @@ export class HeartbeatReader {
 
   /** Forgets the bases that arrived before `beforeMs`, except those of members. */
   forget (beforeMs: number, members: ReadonlyMap<string, NodeIncarnation>): void {
-    for (const [key, { id, beat, heardMs }] of this.#bases) {
-      const isMember = members.get(id)?.incarnation === beat.incarnation
+    for (const [key, { id, heartbeat, heardMs }] of this.#bases) {
+      const isMember = members.get(id)?.incarnation === heartbeat.incarnation
       if (heardMs < beforeMs && !isMember) this.#bases.delete(key)
     }
   }
@@ -679,15 +679,15 @@ export class HeartbeatReader {
     return parsed.success ? parsed.output : undefined
   }
 
-  #keep (id: string, beat: Heartbeat | undefined, heardMs: number): HeartbeatReading {
-    if (beat === undefined) return { is: 'refused' }
-    const { count } = beat
-    const key = keyOf(id, beat)
+  #keep (id: string, heartbeat: Heartbeat | undefined, heardMs: number): HeartbeatReading {
+    if (heartbeat === undefined) return { is: 'refused' }
+    const { count } = heartbeat
+    const key = keyOf(id, heartbeat)
     const known = this.#bases.get(key)
     if (known === undefined ? this.#bases.size < this.#limits.maxBeatBases : known.count < count) {
-      this.#bases.set(key, { id, beat, count, heardMs })
+      this.#bases.set(key, { id, heartbeat, count, heardMs })
     }
-    return { is: 'read', beat }
+    return { is: 'read', heartbeat }
   }
 
   /** Applies a partial heartbeat. Only its own values are validated, since the base already was. */

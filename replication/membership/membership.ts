@@ -87,7 +87,7 @@ export class StartTimes {
   }
 
   /** The start times to include in a heartbeat, by name. Undefined if no node is joining. */
-  told (
+  toAnnounce (
     members: ReadonlyMap<string, Member>,
     forMs: number
   ): Readonly<Record<string, number>> | undefined {
@@ -155,7 +155,7 @@ export class NameGuard {
   }
 
   /** Handles a heartbeat with this name, other than a goodbye. */
-  heardBeat (other: NodeStart): void {
+  onHeartbeat (other: NodeStart): void {
     const { incarnation } = other
     if (incarnation === this.#own.incarnation) return
     this.#taken(incarnation)
@@ -229,7 +229,7 @@ export class Membership implements View {
       pace,
       maxWaiting: limits.maxMembers,
       onWake: sinceMs => {
-        if (!this.#heartbeats.beating) return // a client has no heartbeats of its own
+        if (!this.#heartbeats.isSending) return // a client has no heartbeats of its own
         this.#members.markSilentSince(sinceMs) // even if a queued heartbeat was processed since
         this.#outages.wakes()
       },
@@ -251,12 +251,12 @@ export class Membership implements View {
     this.#members = new Members({
       clock: ports.clock,
       maxMembers: limits.maxMembers,
-      self: () => this.#heartbeats.beating ? this.#self?.incarnation : undefined,
+      self: () => this.#heartbeats.isSending ? this.#self?.incarnation : undefined,
       pace,
       isUnread,
       onEvent,
       onChanged: () => {
-        this.#pace.look(this.members.values())
+        this.#pace.check(this.members.values())
         this.#sweepWithin(sweepIntervalMs(this.pace))
       },
       onHeartbeat: (member, silentMs) => {
@@ -375,7 +375,7 @@ export class Membership implements View {
    */
   get isCutOff (): boolean {
     return !this.#context.messenger.transport.connected ||
-      (this.#heartbeats.beating && this.#queue.isDeaf)
+      (this.#heartbeats.isSending && this.#queue.isDeaf)
   }
 
   /** See View.lastHeartbeatMs. */
@@ -402,7 +402,7 @@ export class Membership implements View {
 
   #onHello (from: NodeIncarnation | undefined): void {
     if (from !== undefined) this.#starts.greeted(from, this.members)
-    if (from === undefined || this.#heartbeats.beating || !this.#name?.is(from.id)) {
+    if (from === undefined || this.#heartbeats.isSending || !this.#name?.is(from.id)) {
       this.#heartbeats.answer()
     } else if (this.#name.receiveHello(from.incarnation)) this.hello()
   }
@@ -411,7 +411,7 @@ export class Membership implements View {
     const { ports, timing: { heartbeatMs, failureTimeoutMs } } = this.#context
     const self = this.#self
     if (self === undefined) return
-    const began = this.#starts.told(this.members, this.pace.failureTimeoutMs)
+    const began = this.#starts.toAnnounce(this.members, this.pace.failureTimeoutMs)
     this.#wire.send(self.id, {
       incarnation: self.incarnation,
       count: ++this.#heartbeatCount,
@@ -429,7 +429,7 @@ export class Membership implements View {
   #onHeartbeat (id: string, heartbeat: Heartbeat): void {
     const { onEvent, subjects } = this.#context
     if (this.#name?.is(id) === true) {
-      if (!heartbeat.leaving) this.#name.heardBeat(heartbeat)
+      if (!heartbeat.leaving) this.#name.onHeartbeat(heartbeat)
       return
     }
     // This process sent it, under a name that it has since given up.
@@ -450,7 +450,7 @@ export class Membership implements View {
    */
   #readPredecessorStart ({ began = {} }: Heartbeat): void {
     const self = this.#self
-    if (self === undefined || this.#heartbeats.beating || !Object.hasOwn(began, self.id)) return
+    if (self === undefined || this.#heartbeats.isSending || !Object.hasOwn(began, self.id)) return
     this.#lastBeganMs = Math.max(this.#lastBeganMs ?? 0, began[self.id] ?? 0)
   }
 
@@ -469,12 +469,12 @@ export class Membership implements View {
 
   #sweep (): void {
     this.#sweepAtMs = Infinity
-    this.time.look()
-    this.#ownClock.look()
+    this.time.check()
+    this.#ownClock.check()
     if (this.#members.silent(this.pace.failureTimeoutMs).length > 0) {
       this.#queue.caughtUp(sweepIntervalMs(this.pace), hasAnswered => {
         // After a stall, this reply may arrive before the node's own next heartbeat.
-        this.#isCutOff = !hasAnswered || (this.#heartbeats.beating && this.#queue.isDeaf)
+        this.#isCutOff = !hasAnswered || (this.#heartbeats.isSending && this.#queue.isDeaf)
         this.#removeSilent()
       })
     } else this.#removeSilent()
@@ -484,7 +484,7 @@ export class Membership implements View {
   #removeSilent (): void {
     this.#members.sweep(this.pace.failureTimeoutMs, work => this.#queue.take(work))
     this.#wire.sweep(this.members)
-    this.#pace.look(this.members.values())
+    this.#pace.check(this.members.values())
   }
 
   #ownName (): NameGuard | undefined {
@@ -500,7 +500,7 @@ export class Membership implements View {
         this.#context.onEvent,
         incarnation => {
           // A node that has not announced itself yet fails to join instead (SPEC R9).
-          if (this.#heartbeats.beating) self.onNameLost?.(incarnation)
+          if (this.#heartbeats.isSending) self.onNameLost?.(incarnation)
         }
       )
   }

@@ -168,7 +168,12 @@ const INITIAL_STATES: {
   readonly [phase in PhaseName]: () => Extract<GroupState, { phase: phase }>
 } = {
   dropped: () => ({ phase: 'dropped' }),
-  syncing: () => ({ phase: 'syncing', sentHeartbeat: new Set(), sentRoster: new Set(), allDiscovered: false }),
+  syncing: () => ({
+    phase: 'syncing',
+    sentHeartbeat: new Set(),
+    sentRoster: new Set(),
+    allDiscovered: false
+  }),
   ready: () => ({ phase: 'ready' }),
   stale: () => ({ phase: 'stale', awaited: new Map() }),
   leaving: () => ({ phase: 'leaving' }),

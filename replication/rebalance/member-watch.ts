@@ -25,7 +25,7 @@ export interface MemberWatchParts {
   readonly comparison: HeartbeatComparison
   /** Components with per-peer state, which is dropped when the peer leaves. */
   readonly remembering: ReadonlyArray<{ forgetPeer(id: string, hadDisk: boolean): void }>
-  readonly watch: Pick<RosterWatch, 'heard' | 'saidGoodbye' | 'start' | 'takePart'>
+  readonly watch: Pick<RosterWatch, 'onHeartbeat' | 'saidGoodbye' | 'start' | 'join'>
   /** Publishes what is buffered. */
   readonly flush: () => void
 }
@@ -50,7 +50,7 @@ export class MemberWatch {
     this.#state = 'running'
     this.#parts.watch.start()
     this.placeGroups()
-    this.#parts.watch.takePart()
+    this.#parts.watch.join()
   }
 
   /**
@@ -67,7 +67,7 @@ export class MemberWatch {
   #onHeartbeat (member: Member, { joined, wasAway }: Parameters<HeartbeatListener>[1]): void {
     const { peers, held, moves, comparison, watch, flush } = this.#parts
     if (this.#state === 'loading' && peers.cacheOf(member) !== undefined) {
-      watch.heard(member)
+      watch.onHeartbeat(member)
       if (joined) held.precomputePlacement()
     }
     if (this.#state !== 'running') return
@@ -84,7 +84,7 @@ export class MemberWatch {
     const isOther = !isSamePlace(this.#places.get(member.id), member)
     this.#places.set(member.id, member)
     if (joined || isOther) this.placeGroups()
-    watch.heard(member) // before any goodbye: the peer may have handed its groups over
+    watch.onHeartbeat(member) // before any goodbye: the peer may have handed its groups over
     held.onHeartbeat(member)
     if (wasAway) held.peerReturned(member)
     comparison.heard(member)

@@ -15,7 +15,7 @@
  * Replicas that are not in sync fetch from each other anyway, and are not asked.
  *
  * A replica may be unable to accept the data. If it replies but makes no progress in any group for
- * `broughtTimeoutMs`, the groups stop waiting, and an event reports that. Time that it spends
+ * `recoveryTimeoutMs`, the groups stop waiting, and an event reports that. Time that it spends
  * fetching does not count, because over a slow link or under a rate limit one shard can take
  * minutes.
  */

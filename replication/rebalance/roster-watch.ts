@@ -174,7 +174,7 @@ export class RosterWatch {
    * Call it when this node joins. It first saves who is present: if it were killed a moment later
    * and restarted alone, it would otherwise believe that it is the first node.
    */
-  takePart (): void {
+  join (): void {
     this.update()
     this.#save()
     this.remembered.ask()
@@ -184,7 +184,7 @@ export class RosterWatch {
    * Call it at every heartbeat of a peer, even before `start`. A peer's own report on its store is
    * authoritative, and the peer may leave before this node has loaded.
    */
-  heard (peer: Member): void {
+  onHeartbeat (peer: Member): void {
     // The view does not change when a syncing node receives its first entries, so check that here.
     const { peers } = this.#parts
     const isFilled = this.#emptyAt.get(peer.id)?.some(group => {
@@ -195,7 +195,9 @@ export class RosterWatch {
     if (isFilled === true || isCleared) this.#check(false)
     this.update()
     const theirs = this.#parts.peers.cacheOf(peer)
-    if (theirs !== undefined) this.#parts.roster.heard(theirs.store.id, reportOf(peer, theirs))
+    if (theirs !== undefined) {
+      this.#parts.roster.onHeartbeat(theirs.store.id, heartbeatIdOf(peer, theirs))
+    }
   }
 
   /** Call it before the next check, which saves the roster. */
@@ -220,8 +222,8 @@ export class RosterWatch {
     const { roster, peers, held, inSync, onUpdate } = this.#parts
     const own: RosterNode = {
       store: { id: store.id, durable: store.durable, node: self.id },
-      life: self.incarnation,
-      told: { openedMs: store.openedMs, count: 0 },
+      incarnation: self.incarnation,
+      lastHeartbeat: { openedMs: store.openedMs, count: 0 },
       groups: this.#ownGroups(),
       sync: syncOf(held.all.map(group => [group, held.phase(group)]), () => 'in-sync')
     }
@@ -247,14 +249,14 @@ export class RosterWatch {
       )
       return {
         store: { id: cache.store.id, durable: cache.store.durable, node: peer.id },
-        told: reportOf(peer, cache),
-        life: peer.incarnation,
+        lastHeartbeat: heartbeatIdOf(peer, cache),
+        incarnation: peer.incarnation,
         groups,
         serves,
         sync
       }
     })
-    if (roster.look([own, ...nodes], shape.replicas)) this.#saveSoon()
+    if (roster.update([own, ...nodes], shape.replicas)) this.#saveSoon()
     const isWhole = held.all.length > 0 && held.all.every(group => isInSync(held.phase(group)))
     if (isWhole && roster.forgetNear()) this.#saveSoon()
     this.#age()
@@ -452,6 +454,6 @@ function syncOf (
   return sync
 }
 
-function reportOf ({ count }: Member, { store }: CacheOfMember): RosterNode['told'] {
+function heartbeatIdOf ({ count }: Member, { store }: CacheOfMember): RosterNode['lastHeartbeat'] {
   return { openedMs: store.openedMs ?? 0, count }
 }

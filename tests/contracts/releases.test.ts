@@ -201,7 +201,7 @@ test('a node finds the settings of its store again under their names', async t =
       node: 'a',
       durable: true,
       lives: [9],
-      told: { openedMs: 1000, count: 7 },
+      lastHeartbeat: { openedMs: 1000, count: 7 },
       isLost: false,
       isMoved: false,
       isNear: true,

@@ -48,10 +48,10 @@ function takeHeartbeat (value: unknown): string {
   reader.read('a', encodeWhole(BASE), 0)
   const reading = reader.read('a', value, 0)
   if (reading.is !== 'read') return 'refused'
-  const again = v.safeParse(schema, reading.beat)
+  const again = v.safeParse(schema, reading.heartbeat)
   demand(
     again.success &&
-      isDeepStrictEqual(memberOf('a', again.output, 0), memberOf('a', reading.beat, 0)),
+      isDeepStrictEqual(memberOf('a', again.output, 0), memberOf('a', reading.heartbeat, 0)),
     'the schema of a heartbeat does not take what was read'
   )
   return 'understood'

@@ -353,7 +353,7 @@ export const READINESS_MUTANTS: readonly Mutant[] = [
     plant: () =>
       patch(
         NameGuard.prototype,
-        'heardBeat',
+        'onHeartbeat',
         original =>
           function (this: NameGuard, other: NodeStart): void {
             original.call(this, { ...other, beganMs: -Infinity })
@@ -377,7 +377,7 @@ export const READINESS_MUTANTS: readonly Mutant[] = [
         ),
         patch(
           NameGuard.prototype,
-          'heardBeat',
+          'onHeartbeat',
           original =>
             function (this: NameGuard, other: NodeStart): void {
               original.call(this, { ...other, beganMs: -(other.beganMs ?? 0) })

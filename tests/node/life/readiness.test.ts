@@ -73,7 +73,7 @@ test('waiting to be ready ends with its time, its signal, or the node (SPEC R24)
   ])
   await time.advance(60)
   controller.abort()
-  readiness.look() // not yet
+  readiness.check() // not yet
   readiness.close()
   t.deepEqual(
     (await ended).map(each => each.status === 'rejected' && (each.reason as { code: string }).code),
@@ -93,12 +93,12 @@ test('a node that gets more to hold within a turn is not ready in between (SPEC 
     isReady = true
   })
   lack = undefined
-  readiness.look()
+  readiness.check()
   lack = 'another cache got more placement groups'
   await time.advance(10)
   t.false(isReady)
   lack = undefined
-  readiness.look()
+  readiness.check()
   await time.wait(ready)
   t.true(isReady)
 })
@@ -120,7 +120,7 @@ test('a node that has to give way says that it is ready only while it is (SPEC R
   await time.advance(10)
   t.false(isReady)
   lack = undefined
-  readiness.look()
+  readiness.check()
   await time.wait(ready)
   t.true(isReady)
 })

@@ -90,7 +90,7 @@ for (const what of ['process', 'link'] as const) {
 
 // One heartbeat had ended the wait for a replica, and its silence after that counted as an
 // exchange.
-test('a node waits for holders that it heard again, and that died at once (SPEC R19)', async t => {
+test('a node waits for replicas that it heard again, and that died at once (SPEC R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { ...OPTIONS, replicas: 3 })
   const { time, network, transports } = cluster
   const far = await cluster.client('far')
@@ -130,7 +130,7 @@ for (const who of ['itself', 'its peer']) {
   })
 }
 
-test('a node is unproven where others took its placement groups over meanwhile (R19)', async t => {
+test('a node is out of sync if others took its placement groups meanwhile (R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, replicas: 1 })
   const { time, network } = cluster
   const far = await cluster.client('far')

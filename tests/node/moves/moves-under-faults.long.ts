@@ -36,7 +36,7 @@ async function notFound (cluster: Cluster, name: string): Promise<string[]> {
 const members = (cluster: Cluster, name: string): number =>
   cluster.node(name).status().members.length
 
-test('a holder that gives a group up during a fetch proves nothing (SPEC R18)', async t => {
+test('a replica that gives a group up during a fetch proves nothing (SPEC R18)', async t => {
   const cluster = await startCluster(t, ['a'], {
     ...SHAPE,
     replicas: 1,
@@ -100,7 +100,7 @@ for (const isCollected of [false, true]) {
   })
 }
 
-test('a holder whose disk has not taken the group replaces no other store (SPEC R22)', async t => {
+test('a replica whose disk has not taken the group replaces no other store (SPEC R22)', async t => {
   const cluster = await startCluster(t, ['a'], {
     ...SHAPE,
     replicas: 1,
@@ -141,7 +141,7 @@ test('a holder whose disk has not taken the group replaces no other store (SPEC 
 })
 
 // The fetch was some hundred milliseconds old, and its replica had not been heard since.
-test('a holder that is silent after a fetch may have taken more (SPEC R20)', async t => {
+test('a replica that is silent after a fetch may have taken more (SPEC R20)', async t => {
   const cluster = await startCluster(t, ['a'], {
     ...SHAPE,
     replicas: 1,
@@ -183,7 +183,7 @@ test('a holder that is silent after a fetch may have taken more (SPEC R20)', asy
   t.true(late.length > 10)
 })
 
-test('a node that gave groups up knows in its next life who has them (SPEC R22)', async t => {
+test('a node that gave groups up knows after a restart who has them (SPEC R22)', async t => {
   for (const afterMs of [0, 3, 20, 60]) {
     const cluster = await startCluster(t, ['a'], { ...SHAPE, replicas: 1, timing: FAST })
     await fill(cluster, 'a')
@@ -211,7 +211,7 @@ test('a node that gave groups up knows in its next life who has them (SPEC R22)'
   }
 })
 
-test('a node that leaves confirms nothing after its last proof (SPEC R23)', async t => {
+test('a node that leaves confirms nothing after its last check (SPEC R23)', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], {
     ...SHAPE,
     replicas: 2,

@@ -67,7 +67,7 @@ async function filled (t: ExecutionContext, ...names: string[]) {
 
 const recordsAt = (node: MillpondNode): number => node.status().caches['c']?.records ?? 0
 
-test('the only holder loses one block, and keeps later writes (SPEC S11)', async t => {
+test('the only replica loses one block, and keeps later writes (SPEC S11)', async t => {
   const { open, damage, accept } = await filled(t, 'a')
   damage('a')
   const node = await open('a')
@@ -103,7 +103,7 @@ test('the blocks of a parent are salvaged into its heirs (SPEC R62)', async t =>
   t.deepEqual(await node.cache('c').get('sum'), { n: 40, unit: 'piece' })
 })
 
-test('nothing is given up that another holder has (SPEC S11)', async t => {
+test('nothing is given up that another replica has (SPEC S11)', async t => {
   const { open, damage } = await filled(t, 'a', 'b')
   damage('a')
   const a = await open('a')
@@ -130,7 +130,7 @@ test('a shared cache is not salvaged: another region fills its shard (SPEC R55)'
   t.deepEqual(await damaged.salvage(), [{ cache: 'c', shard: 0, entries: 0 }])
 })
 
-test('it is refused while a holder is away, and reaches that one later (SPEC S11)', async t => {
+test('it is refused while a replica is away, and reaches that one later (SPEC S11)', async t => {
   const { open, damage, accept } = await filled(t, 'a', 'b')
   for (const name of 'ab') damage(name)
   const [a, b] = await Promise.all([open('a'), open('b')])
@@ -144,7 +144,7 @@ test('it is refused while a holder is away, and reaches that one later (SPEC S11
   t.is(recordsAt(again), recordsAt(a))
 })
 
-test('two holders never salvage a shard at once (SPEC S11)', async t => {
+test('two replicas never salvage a shard at once (SPEC S11)', async t => {
   const { open, damage, accept } = await filled(t, 'a', 'b')
   for (const name of 'ab') damage(name)
   const nodes = await Promise.all([open('a'), open('b')])

@@ -31,7 +31,7 @@ test('a group that the store had is a stray until placement names this node an o
   ])
 })
 
-test('a group that was cut off is unproven until it is exchanged (SPEC R19)', t => {
+test('a group that was cut off is out of sync until it is exchanged (SPEC R19)', t => {
   t.deepEqual(follow('owned', 'cut-off', 'synced', 'cut-off', 'cut-off', 'synced'), [
     'syncing',
     'syncing',
@@ -44,7 +44,7 @@ test('a group that was cut off is unproven until it is exchanged (SPEC R19)', t 
   t.is(follow('owned', 'synced', 'disowned', 'cut-off').at(-1), 'stale')
 })
 
-test('a group that leaves keeps its proof, and one without gets none by leaving', t => {
+test('leaving does not change whether a group is in sync', t => {
   t.deepEqual(follow('owned', 'synced', 'disowned', 'owned'), [
     'syncing',
     'ready',
@@ -59,7 +59,7 @@ test('a group that leaves keeps its proof, and one without gets none by leaving'
   ])
 })
 
-test('a group is never dropped unproved', t => {
+test('a group is dropped only after a hand-over', t => {
   for (const phase of ['ready', 'dropped'] as const) {
     t.is(nextState({ phase }, 'handed-over').phase, phase)
   }
@@ -68,7 +68,7 @@ test('a group is never dropped unproved', t => {
   t.is(follow('owned', 'synced', 'cut-off', 'handed-over').at(-1), 'dropped')
 })
 
-test('only ready and leaving replicas are proven (SPEC R18)', t => {
+test('only ready and leaving replicas are in sync (SPEC R18)', t => {
   t.deepEqual(PHASES.filter(isInSync), ['ready', 'leaving'])
   t.deepEqual(PHASES.filter(isLeavingOrStray), ['leaving', 'stray'])
   t.false(isInSync(undefined))

@@ -72,14 +72,14 @@ test('a heartbeat that was late on its way does not make its clock slow', t => {
   t.is(off(), -5000, 'a clock that was set back is followed')
 })
 
-test('time goes on between heartbeats, and a clock that was set counts with the next look', t => {
+test('time goes on between heartbeats, and a clock that was set counts with the next check', t => {
   const { own, time, hear, off } = world()
   hear('b')
   hear('c')
   own.nowMs += 400
   t.is(off(), 0)
   own.wrongMs = 1e9
-  time.look()
+  time.check()
   t.is(off(), 0)
 })
 
@@ -89,10 +89,10 @@ test('a node that has left counts for a while, and not for ever (SPEC T3)', t =>
   hear('b')
   hear('c')
   own.nowMs += intervals.silentClockMs
-  time.look()
+  time.check()
   t.is(off(), 0, 'cut off, it does not begin to go by its own clock')
   own.nowMs += 1
-  time.look()
+  time.check()
   t.false(time.isShared)
   t.is(off(), 1e9)
 })
@@ -191,8 +191,8 @@ test('a process that was suspended for two hours knows the time before it is tol
   hear('b')
   hear('c')
   own.suspendedMs = 7_200_000
-  for (const look of [() => {}, () => time.look()]) {
-    look()
+  for (const check of [() => {}, () => time.check()]) {
+    check()
     t.true(time.isShared)
     t.is(time.nowMs(), clock.wallMs())
     t.is(versions.versionAt(new Date(clock.wallMs())), clock.wallMs() * 1000)

@@ -218,7 +218,7 @@ test('a few lost heartbeats do not make a node leave', async t => {
   t.deepEqual(take(), [])
 })
 
-test('a node that was started again under its name replaces its former life', async t => {
+test('a node that was started again under its name replaces its former incarnation', async t => {
   const { time, network, open, take } = world()
   const a = open('a', 'a')
   a.membership.start()
@@ -235,7 +235,7 @@ test('a node that was started again under its name replaces its former life', as
 
 // Messages may be delayed and doubled. A life that ended never comes back, whatever still arrives
 // of it.
-test('a heartbeat that arrives after the goodbye of its life does not revive it', async t => {
+test('a heartbeat after the goodbye of its incarnation does not revive it', async t => {
   const { time, network, open, take } = world()
   const [a, b] = [open('a', 'a'), open('b', 'b', 2)]
   a.membership.start()
@@ -251,7 +251,7 @@ test('a heartbeat that arrives after the goodbye of its life does not revive it'
   t.deepEqual(take(), ['a: b 2 left, goodbye'])
 })
 
-test('a late heartbeat of a former life does not replace the present one', async t => {
+test('a late heartbeat of a former incarnation does not replace the present one', async t => {
   const { time, open, take } = world()
   const a = open('a', 'a')
   a.membership.start()

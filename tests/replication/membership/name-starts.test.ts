@@ -1,4 +1,4 @@
-/** Which of two processes under one name gives way, and what a newcomer is told of the former. */
+/** Which of two processes under one name gives way, and what a newcomer learns of the former. */
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { memberOf } from '../../../replication/membership/heartbeat.js'
@@ -28,9 +28,9 @@ function givesWay (a: readonly [number, number], b: readonly [number, number]): 
       () => gone.push(name)
     )
     own.begins(mine[0])
-    own.heardBeat({ beganMs: other[0], incarnation: other[1] })
+    own.onHeartbeat({ beganMs: other[0], incarnation: other[1] })
     if (gone.includes(name)) throw new Error('a single heartbeat may be of a life that has ended')
-    own.heardBeat({ beganMs: other[0], incarnation: other[1] })
+    own.onHeartbeat({ beganMs: other[0], incarnation: other[1] })
   }
   return gone
 }
@@ -49,20 +49,20 @@ test('a node begins by its own clock, or after the last process of its name (SPE
   t.is(startTimeOf(500, 60_500), 60_501)
 })
 
-test('a newcomer is told when the last process of its name began (SPEC R17)', t => {
+test('a newcomer learns when the last process of its name began (SPEC R17)', t => {
   const { clock, starts } = startsOf()
-  t.is(starts.told(nobody, 100), undefined)
+  t.is(starts.toAnnounce(nobody, 100), undefined)
   starts.fellSilent(member('x', 700))
-  t.is(starts.told(nobody, 100), undefined, 'nobody asked')
+  t.is(starts.toAnnounce(nobody, 100), undefined, 'nobody asked')
   for (const id of ['x', 'new']) starts.greeted({ id, incarnation: 2 }, nobody)
-  t.deepEqual(starts.told(nobody, 100), { x: 700 })
+  t.deepEqual(starts.toAnnounce(nobody, 100), { x: 700 })
   clock.nowMs = 101
-  t.is(starts.told(nobody, 100), undefined, 'it has joined by then')
+  t.is(starts.toAnnounce(nobody, 100), undefined, 'it has joined by then')
   const inView = new Map([['y', member('y', 900)]])
   starts.greeted({ id: 'y', incarnation: 1 }, inView)
-  t.is(starts.told(inView, 100), undefined, 'the same process, which connects anew')
+  t.is(starts.toAnnounce(inView, 100), undefined, 'the same process, which connects anew')
   starts.greeted({ id: 'y', incarnation: 2 }, inView)
-  t.deepEqual(starts.told(inView, 100), { y: 900 })
+  t.deepEqual(starts.toAnnounce(inView, 100), { y: 900 })
 })
 
 test('a name that fell silent twice began as late as it ever did (SPEC R17)', t => {
@@ -70,12 +70,12 @@ test('a name that fell silent twice began as late as it ever did (SPEC R17)', t 
   starts.fellSilent(member('x', 700))
   starts.fellSilent(member('x', 300, 2))
   starts.greeted({ id: 'x', incarnation: 3 }, nobody)
-  t.deepEqual(starts.told(nobody, 100), { x: 700 })
+  t.deepEqual(starts.toAnnounce(nobody, 100), { x: 700 })
 })
 
-test('names that are remembered and told have a bound; the oldest go (SPEC B1)', t => {
+test('names that are remembered and announced have a bound; the oldest go (SPEC B1)', t => {
   const { starts } = startsOf({ maxSilentNames: 2, maxNamesTold: 1 })
   for (const id of ['x', 'y', 'z']) starts.fellSilent(member(id, 7))
   for (const id of ['z', 'y', 'x']) starts.greeted({ id, incarnation: 2 }, nobody)
-  t.deepEqual(starts.told(nobody, 100), { y: 7 }, 'x is forgotten, z makes room')
+  t.deepEqual(starts.toAnnounce(nobody, 100), { y: 7 }, 'x is forgotten, z makes room')
 })

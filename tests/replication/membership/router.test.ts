@@ -23,7 +23,7 @@ function routerAmong (phases: readonly Phase[], own?: Phase): Router {
   })
 }
 
-test('holders are asked in the order of what they are sure to have (SPEC R18)', t => {
+test('replicas are asked in the order of what they are sure to have (SPEC R18)', t => {
   const order: readonly Phase[] = ['ready', 'leaving', 'stale', 'syncing', 'stray']
   t.deepEqual([...order].sort(), [...PHASES].sort())
   t.deepEqual(routerAmong(PHASES).replicas(0), order)

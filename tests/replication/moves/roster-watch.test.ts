@@ -45,9 +45,9 @@ test('a store that was given its first entries while it fetched is waited for (S
       groupAt: () => group
     }
   } as unknown as RosterWatchParts)
-  watch.heard(peer)
+  watch.onHeartbeat(peer)
   group.root = 'of one entry that another node sent'
-  watch.heard({ ...peer, count: 2 })
+  watch.onHeartbeat({ ...peer, count: 2 })
   members.pop()
   view.viewVersion++
   watch.update()

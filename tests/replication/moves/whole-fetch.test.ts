@@ -21,7 +21,7 @@ async function fetching (failure: Error | null, answers = 1, grown = { groups: 0
   return { seen, errors, left: moving.fetches.size }
 }
 
-test('groups are fetched in pieces, and left to repairs after their turn', async t => {
+test('groups are fetched in chunks, and left to repairs after their turn', async t => {
   t.deepEqual(await fetching(null), {
     seen: ['0,1,2,3,4,5,6,7 beside 22', '8,9,10,11,12,13,14,15 beside 14',
       '16,17,18,19,20,21,22,23 beside 6', '24,25,26,27,28,29 beside 0'],
@@ -30,14 +30,14 @@ test('groups are fetched in pieces, and left to repairs after their turn', async
   })
 })
 
-test('a piece that fails holds up no other, unless the peer is gone', async t => {
+test('a chunk that fails holds up no other, unless the peer is gone', async t => {
   const odd = new Error('odd')
   t.like(await fetching(odd), { errors: [odd], left: 0, seen: { length: 4 } })
   const gone = new UnavailableError('b has left')
   t.like(await fetching(gone), { errors: [gone], left: 0, seen: { length: 2 } })
 })
 
-test('pieces grow until they fill an answer', async t => {
+test('chunks grow until they fill an answer', async t => {
   const sizes = async (answers: number): Promise<number[]> =>
     (await fetching(null, answers)).seen.map(chunk => chunk.split(',').length)
   t.deepEqual(await sizes(0), [8, 22])
@@ -45,7 +45,7 @@ test('pieces grow until they fill an answer', async t => {
   t.deepEqual(await sizes(9), [8, 8, 8, 6])
 })
 
-test('the next peer is asked in one piece only where the last one had little', async t => {
+test('the next peer is asked in one chunk only where the last one had little', async t => {
   const [much, little] = [{ groups: 0 }, { groups: 0 }]
   await fetching(null, 9, much)
   t.is((await fetching(null, 9, much)).seen.length, 4)

@@ -79,7 +79,7 @@ test('after a short cut no node fetches groups that it has given back (SPEC R19)
   t.is(cluster.node('a').waitsFor, undefined)
 })
 
-test('a node joins writing holders in 14 round trips on average (SPEC R20)', async t => {
+test('a node joins writing replicas in 14 round trips on average (SPEC R20)', async t => {
   const names = ['e', 'f', 'g', 'h']
   let roundTrips = 0
   for (const name of names) {

@@ -82,14 +82,14 @@ test('whatever is lost, late or doubled, a heartbeat is read as it was said (SPE
     outcomes.add(`${value[2] === 0 ? 'whole' : 'partial'} ${reading.is}`)
     if (reading.is === 'unread') t.true(said.count - lastRead > SPAN_HEARTBEATS, `at ${said.count}`)
     if (reading.is !== 'read') continue
-    t.deepEqual(reading.beat, said)
+    t.deepEqual(reading.heartbeat, said)
     lastRead = Math.max(lastRead, said.count)
   }
   t.deepEqual([...outcomes].sort(), ['partial late', 'partial read', 'partial unread',
     'whole read'])
 })
 
-test('a partial heartbeat fits no base of another name or life (SPEC R35)', t => {
+test('a partial heartbeat fits no base of another name or incarnation (SPEC R35)', t => {
   const { writer, reader } = inStep()
   const value = written(writer, heartbeatOf(21, QUIET))
   t.deepEqual(reader.read('b', value, 0), { is: 'unread', incarnation: 7 })
@@ -120,7 +120,10 @@ test('a field and an element of a later release are left out', t => {
   const { writer, reader } = inStep()
   const value = written(writer, heartbeatOf(21, QUIET))
   value[5] = [[99, 'new']]
-  t.deepEqual(reader.read('a', [...value, 'more'], 0), { is: 'read', beat: heartbeatOf(21, QUIET) })
+  t.deepEqual(reader.read('a', [...value, 'more'], 0), {
+    is: 'read',
+    heartbeat: heartbeatOf(21, QUIET)
+  })
 })
 
 test('a partial heartbeat that no node writes is refused, and its base stays', t => {
@@ -140,10 +143,10 @@ test('a partial heartbeat that no node writes is refused, and its base stays', t
   for (const [what, at, other] of spoiled) {
     t.is(reader.read('a', value.map((it, i) => i === at ? other : it), 0).is, 'refused', what)
   }
-  t.deepEqual(reader.read('a', value, 0), { is: 'read', beat: heartbeatOf(21, QUIET) })
+  t.deepEqual(reader.read('a', value, 0), { is: 'read', heartbeat: heartbeatOf(21, QUIET) })
 })
 
-test('bases are bounded, and those of silent lives that are no members are forgotten', t => {
+test('bases are bounded, and those of silent incarnations that are no members are forgotten', t => {
   const { writer, reader } = inStep(limitsWith({ maxMembers: 1, maxBeatBases: 2 }))
   for (const id of ['b', 'c']) {
     t.is(reader.read(id, encodeWhole(heartbeatOf(20, QUIET)), 0).is, 'read')

@@ -129,7 +129,7 @@ async function withoutBase () {
   return { time, network, timing, a, client, heard, beat }
 }
 
-test('a member whose base is missing stays, and nothing old is told as new (SPEC R35)', async t => {
+test('a member whose base is missing stays, and old state is not announced (SPEC R35)', async t => {
   const { time, timing, a, client, heard, beat } = await withoutBase()
   const before = client.membership.members.get('a')
   for (let count = 1000; count < 1020; count++) {

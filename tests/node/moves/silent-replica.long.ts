@@ -14,7 +14,7 @@ function dropSubjects (cluster: Cluster, name: string, part: string): void {
 }
 
 // It lacked all that was written while it had waited for that replica in vain.
-test('a node that waits no longer for a holder fetches once more (SPEC R20, R27)', async t => {
+test('a node that waits no longer for a replica fetches once more (SPEC R20, R27)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 3, shards: 1, groups: 1 })
   const { time } = cluster
   dropSubjects(cluster, 'a', '.d.a.') // b asks for these batches, and gets them

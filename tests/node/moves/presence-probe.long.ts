@@ -39,7 +39,7 @@ for (const [who, heardBefore] of [['a', true], ['unknown', false]] as const) {
 }
 
 // A server takes minutes to find that a machine without power has gone.
-test('nodes wait for no connection that their last lives have left behind (SPEC R20)', async t => {
+test('nodes wait for no connection that an earlier incarnation left open (SPEC R20)', async t => {
   // The dead processes of this test still hear, and say that their names are taken.
   const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, expect: ['name-taken'] })
   const { time } = cluster
@@ -62,7 +62,7 @@ test('nodes wait for no connection that their last lives have left behind (SPEC 
   t.deepEqual(lostNodes(cluster), [])
 })
 
-test('a node learns from its peers which of their lives have ended (SPEC R20)', async t => {
+test('a node learns from its peers which of their incarnations have ended (SPEC R20)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, expect: ['name-taken'] })
   const { time, disks } = cluster
   await time.advance(1000)

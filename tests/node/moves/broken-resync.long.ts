@@ -73,12 +73,12 @@ async function waitsFor (t: ExecutionContext, cluster: Cluster, names: string[])
   t.is((await cluster.scan(cluster.cache('a'))).size, KEYS.length)
 }
 
-test('holders that had started again, and die before the exchange, are waited for', async t => {
+test('replicas that had started again, and die before the exchange, are waited for', async t => {
   const cluster = await outage(t, ['b', 'c'], 3)
   await write(cluster)
   for (const name of ['b', 'c']) cluster.kill(name)
   await cluster.start('b', 'c')
-  // They do not hear a, and so go on waiting for its store: neither is proven.
+  // They do not hear a, and so go on waiting for its store: neither is in sync.
   for (const name of ['b', 'c']) cluster.network.partition('a', name, 'one-way')
   const repair = await backWithoutExchange(cluster, 2)
   await cluster.time.advance(1000)
@@ -88,7 +88,7 @@ test('holders that had started again, and die before the exchange, are waited fo
   await waitsFor(t, cluster, ['b', 'c'])
 })
 
-test('a holder that says goodbye, and could hand nothing over, is waited for', async t => {
+test('a replica that says goodbye, and could hand nothing over, is waited for', async t => {
   const cluster = await outage(t, ['b'], 2)
   await write(cluster)
   const repair = await backWithoutExchange(cluster, 1)
@@ -97,7 +97,7 @@ test('a holder that says goodbye, and could hand nothing over, is waited for', a
   await waitsFor(t, cluster, ['b'])
 })
 
-test('a holder that had joined meanwhile, and dies before the exchange, is waited for', async t => {
+test('a replica that joined meanwhile, and dies before the resync, is waited for', async t => {
   const cluster = await outage(t, ['b'], 2)
   await cluster.start('d')
   await write(cluster)
@@ -117,7 +117,7 @@ test('a node that took placement groups over, and was never heard, is waited for
   await waitsFor(t, cluster, ['d'])
 })
 
-test('the next life of a holder is fetched from before anything is "not found"', async t => {
+test('a restarted replica is fetched from before anything is "not found"', async t => {
   const cluster = await outage(t, ['b'], 2)
   await write(cluster)
   const repair = await backWithoutExchange(cluster, 1)
@@ -146,7 +146,7 @@ test('a resync after an outage does not count without the roster (SPEC R19)', as
   t.is((await cluster.scan(cluster.cache('a'), 'a')).size, KEYS.length)
 })
 
-test('a holder that is back without its disk before the exchange is a loss (SPEC R22)', async t => {
+test('a replica that is back without its disk before the resync is a loss (SPEC R22)', async t => {
   const cluster = await outage(t, ['b'], 2)
   await write(cluster)
   const repair = await backWithoutExchange(cluster, 1)
@@ -192,7 +192,7 @@ async function newcomersDie (cluster: Cluster): Promise<void> {
   for (const name of ['d', 'e']) cluster.kill(name)
 }
 
-test('a holder that was away as well tells of those which it misses (SPEC R19)', async t => {
+test('a replica that was away as well reports the absent stores (SPEC R19)', async t => {
   const cluster = await outage(t, ['c'], 3)
   await newcomersDie(cluster)
   for (const name of ['a', 'c']) cluster.network.reconnect(name)
@@ -285,7 +285,7 @@ test('a node that is heard and hears nothing replaces no store (SPEC R22)', asyn
   await waitsFor(t, cluster, ['d'])
 })
 
-test('a sole holder that was away waits for a store that is absent (SPEC R19)', async t => {
+test('a sole replica that was away waits for a store that is absent (SPEC R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { ...OPTIONS, replicas: 1 })
   const { time, network } = cluster
   await write(cluster)

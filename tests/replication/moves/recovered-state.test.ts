@@ -1,4 +1,4 @@
-/** The replica that a node fetches from is to have all that the node brings from its last life. */
+/** The replica that a node fetches from must get all that the node recovered from its store. */
 import test from 'ava'
 import { TimeoutError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
@@ -15,7 +15,7 @@ import { VirtualTime } from '../../support/virtual-time.js'
 const PACE = { heartbeatMs: 500, failureTimeoutMs: 3000 }
 
 /** Four shards in two placement groups: the even ones are in group 0. Replica b has `theirs`. */
-function bringing () {
+function recovering () {
   const time = new VirtualTime(1)
   const theirs = new Map<number, StateVector>()
   const events: ReplicationEvent[] = []
@@ -73,9 +73,9 @@ function bringing () {
   }
 }
 
-test('a group waits until its holder has every shard that was brought (SPEC R25)', async t => {
-  const { theirs, fetched, recovered } = bringing()
-  t.deepEqual(await recovered.takenBy('b', [0, 1]), [0, 1], 'nothing was brought')
+test('a group waits until its replica has every shard that was recovered (SPEC R25)', async t => {
+  const { theirs, fetched, recovered } = recovering()
+  t.deepEqual(await recovered.takenBy('b', [0, 1]), [0, 1], 'nothing was recovered')
   recovered.add(0, () => new Map([[7, 5]]))
   recovered.add(2, () => new Map([[7, 1], [8, 2]]))
   t.deepEqual(await recovered.takenBy('b', [0, 1]), [1])
@@ -91,8 +91,8 @@ test('a group waits until its holder has every shard that was brought (SPEC R25)
   t.deepEqual(await recovered.takenBy('b', [0, 1]), [0, 1])
 })
 
-test('a holder that takes nothing more holds nothing up for ever (SPEC R25)', async t => {
-  const { time, theirs, events, recovered, askFor } = bringing()
+test('a replica that takes nothing more holds nothing up for ever (SPEC R25)', async t => {
+  const { time, theirs, events, recovered, askFor } = recovering()
   const timeoutMs = recoveryTimeoutMs(PACE)
   recovered.add(0, () => new Map([[7, 5]]))
   recovered.add(2, () => new Map([[7, 5]]))
@@ -107,8 +107,8 @@ test('a holder that takes nothing more holds nothing up for ever (SPEC R25)', as
   t.is(recovered.lack(0), undefined)
 })
 
-test('the time in which a holder was out of reach does not count (SPEC R25)', async t => {
-  const { time, events, recovered, setAway } = bringing()
+test('the time in which a replica was out of reach does not count (SPEC R25)', async t => {
+  const { time, events, recovered, setAway } = recovering()
   recovered.add(0, () => new Map([[7, 5]]))
   t.deepEqual(await recovered.takenBy('b', [0]), [])
   setAway(true)
@@ -119,8 +119,8 @@ test('the time in which a holder was out of reach does not count (SPEC R25)', as
   t.deepEqual([await recovered.takenBy('b', [0]), events], [[], []])
 })
 
-test('another holder is asked for all of it again (SPEC R25)', async t => {
-  const { theirs, members, recovered } = bringing()
+test('another replica is asked for all of it again (SPEC R25)', async t => {
+  const { theirs, members, recovered } = recovering()
   recovered.add(0, () => new Map([[7, 5]]))
   theirs.set(0, new Map([[7, 5]]))
   t.deepEqual(await recovered.takenBy('b', [0]), [0])
@@ -131,8 +131,8 @@ test('another holder is asked for all of it again (SPEC R25)', async t => {
   t.is(recovered.lack(0), undefined, 'c has left, and another one is asked next')
 })
 
-test('a holder that fetches stops the clock, and does not set it back (SPEC R25)', async t => {
-  const { replica, events, recovered, askFor } = bringing()
+test('a replica that fetches stops the clock, and does not set it back (SPEC R25)', async t => {
+  const { replica, events, recovered, askFor } = recovering()
   const timeoutMs = recoveryTimeoutMs(PACE)
   recovered.add(0, () => new Map([[7, 5]]))
   t.deepEqual(await askFor(timeoutMs * 0.75), [])
@@ -143,7 +143,7 @@ test('a holder that fetches stops the clock, and does not set it back (SPEC R25)
 })
 
 test('a group does not wait for what the store has lost since its start (SPEC R25)', async t => {
-  const { theirs, recovered } = bringing()
+  const { theirs, recovered } = recovering()
   recovered.add(0, () => new Map([[7, 5]]))
   t.deepEqual(await recovered.takenBy('b', [0]), [])
   recovered.lost(0, () => new Map([[7, 2]]))
