@@ -141,10 +141,9 @@ export class HeldGroups {
     if (shape.replicas > 2 && membership.isAwaited()) return true
     // The nodes of a zone restart one by one. The first takes all groups of its zone, including
     // those that the next one has on its disk. It waits only for groups that are fully replicated.
-    const isInGrace = this.#graceUntilMs !== undefined && clock.monotonicMs() < this.#graceUntilMs
-    if (
-      isInGrace && this.isFragment(group) && this.#peers.inSyncAt(group).length >= shape.replicas
-    ) return true
+    const isInGrace = this.isFragment(group) && this.#graceUntilMs !== undefined &&
+      clock.monotonicMs() < this.#graceUntilMs
+    if (isInGrace && this.#peers.inSyncAt(group).length >= shape.replicas) return true
     return this.#peers.areMoreComing
   }
 

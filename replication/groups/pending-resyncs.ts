@@ -132,10 +132,11 @@ export class PendingResyncs {
    */
   plan (busy: PeerSet): Map<string, number[]> {
     const due = new Map<string, number[]>()
+    const nowMs = this.#context.ports.clock.monotonicMs()
     for (const group of this.#staleGroups) {
       const state = this.#stale(group)
       if (state === undefined) continue
-      const step = nextStep(this.#factsOf(group, state, busy))
+      const step = nextStep(this.#factsOf(group, state, { busy, nowMs }))
       if (step.action === 'hand-over') state.hasSkippedResync = true
       if (step.action !== 'resync') continue
       for (const peer of step.overdue) this.#endWait(group, peer, 'abandoned')
@@ -179,9 +180,14 @@ export class PendingResyncs {
     if (!isOwner(group)) apply(group, 'disowned')
   }
 
-  #factsOf (group: number, { awaited, outage, ...state }: StaleState, busy?: PeerSet): StaleFacts {
+  /** @param now needed only to decide which replicas to ask or to abandon */
+  #factsOf (
+    group: number,
+    { awaited, outage, hasSkippedResync }: StaleState,
+    now?: { readonly busy: PeerSet, readonly nowMs: number }
+  ): StaleFacts {
     const { peers, canHandOver, absentStores } = this.#parts
-    const nowMs = this.#context.ports.clock.monotonicMs()
+    const { busy, nowMs = -Infinity } = now ?? {}
     return {
       phase: 'stale',
       awaited: [...awaited].map(([id, { untilMs }]) => (
@@ -189,7 +195,7 @@ export class PendingResyncs {
       )),
       hasInSyncPeer: peers.inSyncAt(group).length > 0,
       canHandOver: canHandOver(group),
-      hasSkippedResync: state.hasSkippedResync === true,
+      hasSkippedResync: hasSkippedResync === true,
       outage: outage && {
         hasInSyncSource: outage.hasInSyncSource,
         hasNewlyAbsentStore: absentStores(group).some(id => !outage.absent.includes(id))
