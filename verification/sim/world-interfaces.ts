@@ -28,7 +28,7 @@ export interface WorkHost {
 /** A machine as others see it. */
 export interface Host extends WorkHost {
   readonly process: SimProcess | undefined
-  /** When this node started as part of a new, empty cluster, or -1 if it knew of an older one. */
+  /** Since when this node is part of a new, empty cluster, or -1 if it has data of an older one. */
   readonly newClusterSinceMs?: number
   /** Checks the machine after each step of its process. */
   afterRun(): void
@@ -65,8 +65,9 @@ export interface WorkloadEnvironment {
   replicasOf(cluster: string, cache: string, key: string): readonly HeldRecord[]
   /**
    * Whether every node that answers for the record started after the write was acknowledged, with
-   * empty disks, while all nodes that had it were down. Those nodes form a new cluster. Default:
-   * never.
+   * empty disks, while all nodes that had it were down. Those nodes form a new cluster. An old node
+   * belongs to it if it has lost records to damage, and could repair them only from there
+   * (docs/failures.md). Default: never.
    */
   mayHaveStartedEmpty?(cluster: string, cache: string, op: Op): boolean
   /**

@@ -331,9 +331,22 @@ export class NodeMachine extends Machine {
     if (this.disk(cache).hasRotted) {
       this.lose(0, true)
       this.world.gone(this)
+      this.#joinNewCluster()
     } else if (this.node !== undefined) {
       this.world.fail('a cold shard comes back as its row says', `${this.name}: shard ${shard}`)
     }
+  }
+
+  /**
+   * If only the nodes of a new cluster are up, they repair the damage, and cannot give older
+   * records back. This node then knows as little of those as one that started empty.
+   */
+  #joinNewCluster (): void {
+    const sinceMs = this.world.hostsOf(this.cluster).flatMap(host =>
+      host instanceof NodeMachine && host !== this && host.up ? host.newClusterSinceMs : []
+    )
+    if (sinceMs.length === 0 || this.newClusterSinceMs >= 0) return
+    this.newClusterSinceMs = Math.min(...sinceMs)
   }
 
   disk (cache: string): SimDisk {
