@@ -468,7 +468,7 @@ class FetchProgress {
 }
 
 /**
- * The placement groups that are being fetched in full (replication/rebalance/group-moves.ts). A
+ * The placement groups that are being fetched in full (replication/rebalance/group-fetcher.ts). A
  * concurrent repair would fetch them again. Several fetches may include the same group, so each has
  * its own states.
  */
