@@ -253,9 +253,9 @@ export function spreadOf (
     const names = new Map(nodes.map(node => [node.id, nameOf(node)]))
     const distinct = new Set(names.values()).size
     summary.push(counted(distinct, level))
-    const colocated = copies.filter(nodes =>
-      new Set(nodes.map(id => names.get(id) ?? id)).size <
-      Math.min(nodes.length, replicas, distinct)
+    const colocated = copies.filter(ids =>
+      new Set(ids.map(id => names.get(id) ?? id)).size <
+      Math.min(ids.length, replicas, distinct)
     )
     if (colocated.length > 0) {
       warnings.push(
