@@ -10,6 +10,7 @@ import { dashboardTable, runDashboard } from './dashboard/dashboard-cost.js'
 import { documentsTable, runDocuments } from './documents/documents.js'
 import { runEngine } from './engine/engine.js'
 import { engineTable } from './engine/engine-table.js'
+import { flinkTable, runFlink } from './flink/flink.js'
 import { formTable, runForm } from './form/form.js'
 import { growthTable, runGrowth } from './growth/growth.js'
 import { heartbeatsTable, runHeartbeats } from './heartbeats/heartbeats.js'
@@ -65,6 +66,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   engine: async ({ quick }) => {
     const report = await runEngine(quick)
     return { report, text: engineTable(report) }
+  },
+  flink: async ({ quick }) => {
+    const report = await runFlink(quick)
+    return { report, text: flinkTable(report) }
   },
   form: async ({ quick }) => {
     const report = await runForm(quick)
