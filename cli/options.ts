@@ -10,6 +10,7 @@ import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
 import { IF_FORGOTTEN } from '../node/cache/write-arguments.js'
 import type { LogLevel } from '../node/observe/logger.js'
+import { MAX_KEY_INTERVAL_MS } from '../pubsub/consumer/options.js'
 import { clientSettingsOf, clusterFlagsOf, observationOf } from './command-settings.js'
 import { list, logLevel, milliseconds, names, oneOf, positiveNumber, wholeNumber,
   zoneName } from './flags.js'
@@ -28,7 +29,7 @@ export function minIntervalOption (): Option {
   return new Option(
     '--min-interval <ms>',
     'print a key at most once in this time; its last state always comes (default: 0)'
-  ).argParser(milliseconds('--min-interval', 0, intervals.maxKeyIntervalMs))
+  ).argParser(milliseconds('--min-interval', 0, MAX_KEY_INTERVAL_MS))
 }
 
 /** Adds the flags for the cluster's address and the login. A context saves these. */

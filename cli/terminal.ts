@@ -11,7 +11,6 @@ import { fstatSync } from 'node:fs'
 import { constants } from 'node:os'
 import { emitKeypressEvents, type Key } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { intervals } from '../engine/timing.js'
 import { LineWriter } from './output.js'
 
 /*
@@ -29,13 +28,19 @@ interface Interrupt {
   end(): void
 }
 
+/**
+ * Signals within this time count as one, because npm forwards Ctrl-C to a command that has
+ * already received it from the terminal.
+ */
+const SAME_SIGNAL_MS = 1000
+
 export function onInterrupt (): Interrupt {
   const controller = new AbortController()
   let firstMs: number | undefined
   const listener = (name: NodeJS.Signals): void => {
     const nowMs = performance.now()
     firstMs ??= nowMs
-    if (nowMs - firstMs > intervals.sameSignalMs) process.exit(128 + constants.signals[name])
+    if (nowMs - firstMs > SAME_SIGNAL_MS) process.exit(128 + constants.signals[name])
     controller.abort()
   }
   for (const name of SIGNALS) process.on(name, listener)
@@ -205,6 +210,9 @@ export async function showLive (
  * serves as the detector. Without that program, the exit is noticed at the next line.
  */
 
+/** How often `consume` checks whether its reader has left, if its output is a socket. */
+const READER_CHECK_MS = 1000
+
 /** @returns a function that stops watching */
 function whenReaderGone (call: () => void): () => void {
   const output = fstatSync(process.stdout.fd)
@@ -212,7 +220,7 @@ function whenReaderGone (call: () => void): () => void {
   if (!output.isSocket()) return () => {}
   const timer = setInterval(() => {
     if (process.stdout.writableLength === 0) process.stdout.write('', error => error && call())
-  }, intervals.readerCheckMs)
+  }, READER_CHECK_MS)
   return () => clearInterval(timer)
 }
 
@@ -235,12 +243,15 @@ export interface Printing extends Interrupt {
   readonly lines: LineWriter
 }
 
+/** How long `consume` waits for its reader to take a batch after it was asked to stop. */
+export const SLOW_READER_MS = 2000
+
 export function beginPrinting (): Printing {
   const [interrupt, readerGone, lines] = [onInterrupt(), new AbortController(), new LineWriter()]
   const stopWatching = whenReaderGone(() => readerGone.abort())
   const signal = AbortSignal.any([interrupt.signal, readerGone.signal])
   // A stalled reader must not keep the command from ending.
-  void aborted(signal).then(() => sleep(intervals.slowReaderMs)).then(() => lines.abandon())
+  void aborted(signal).then(() => sleep(SLOW_READER_MS)).then(() => lines.abandon())
   return {
     lines,
     signal,

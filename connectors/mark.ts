@@ -5,7 +5,6 @@
  * These are the aligned barriers of Carbone et al., "Lightweight Asynchronous Snapshots for
  * Distributed Dataflows" (2015).
  */
-import { limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
 import { systemPorts } from '../node/system.js'
 import type { Numbering } from '../pubsub/consumer/options.js'
@@ -105,10 +104,12 @@ export class UnalignedMark extends Mark {}
 
 /** A small transaction says little about a much larger one. */
 const MAX_GROWTH = 8
+/** The initial and smallest number of records in a transaction of a database sink. */
+const MIN_RECORDS_PER_TRANSACTION = 16
 
 export class Transactions {
   /** The most records between two marks. */
-  maxRecords: number = limits.minRecordsPerTransaction
+  maxRecords: number = MIN_RECORDS_PER_TRANSACTION
   /** Replaced by the ports of the Source's cache once a Source is linked. */
   ports: Pick<Ports, 'clock' | 'timers'> = systemPorts
   closing: AbortSignal | undefined
@@ -147,7 +148,7 @@ export class Transactions {
     this.#shortestMs = Math.min(this.#shortestMs, tookMs)
     const targetMs = Math.max(this.targetMs, 2 * this.#shortestMs)
     const fitting = Math.floor(records * Math.min(MAX_GROWTH, targetMs / tookMs))
-    const least = tookMs > targetMs ? limits.minRecordsPerTransaction : this.maxRecords
+    const least = tookMs > targetMs ? MIN_RECORDS_PER_TRANSACTION : this.maxRecords
     this.maxRecords = Math.max(least, fitting)
   }
 }

@@ -29,7 +29,8 @@ import type { HandleOptions, Handling } from '../pubsub/consumer/handle.js'
 import type { WatchedBatch } from '../pubsub/consumer/watch.js'
 import type { WriteConcern } from '../replication/deltas/write-concern.js'
 import { assertCounts, partsOfCache, type StreamCallback } from './common.js'
-import { ConcurrentMap, ORDER_OPTIONS, type OrderOptions } from './streams/async-map.js'
+import { ConcurrentMap, ORDER_OPTIONS, LOOKUP_TIMEOUT_MS,
+  type OrderOptions } from './streams/async-map.js'
 
 export interface RequestCaches {
   /** The cache of requests. Its records are `{ request, leftMs }`. */
@@ -109,6 +110,11 @@ const REQUEST_ENDED = 'the request has ended'
 /** Receives the response record, or the error that explains why none will come. */
 type AnswerWaiter = (outcome: Fields | Error) => void
 
+/** Requests of one requester that wait for their answers. Each begins with a write. */
+const MAX_OPEN_REQUESTS = 8192
+/** An unanswered request is written again after this long, and then at growing intervals. */
+const REQUEST_AGAIN_MS = 1000
+
 export class Requester {
   /** `late` counts responses that nobody waited for, because they came after a timeout or twice. */
   readonly counts = { answered: 0, timedOut: 0, repeated: 0, late: 0, inFlight: 0 }
@@ -123,7 +129,7 @@ export class Requester {
   /** @throws TypeError, ConfigError; ClosedError */
   constructor (caches: RequestCaches, options: RequesterOptions = {}) {
     const { requests, responses, ports } = checkCaches(caches, 'a Requester')
-    const { name = randomUUID(), timeoutMs = intervals.lookupTimeoutMs } = knownOptions(options, [
+    const { name = randomUUID(), timeoutMs = LOOKUP_TIMEOUT_MS } = knownOptions(options, [
       'name',
       'timeoutMs'
     ], 'Requester')
@@ -151,7 +157,7 @@ export class Requester {
     const key = this.#prefix + checkKey(id, limits)
     const record = checkFields({ request: checkFields(fields, limits) }, limits)
     if (this.#end !== undefined) throw this.#end
-    if (this.counts.inFlight >= limits.maxOpenRequests) {
+    if (this.counts.inFlight >= MAX_OPEN_REQUESTS) {
       throw new BusyError(
         `${this.counts.inFlight} requests are already waiting for responses. Make fewer ` +
           'requests at a time'
@@ -201,7 +207,7 @@ export class Requester {
   async #send (key: string, record: Fields, leftMs: number, over: AbortSignal): Promise<void> {
     for (let times = 1; leftMs > 0 && !over.aborted; times++) {
       if (times > 1) this.counts.repeated++
-      const pauseMs = backoffMs(times, intervals.requestAgainMs, intervals.maxHandlerBackoffMs)
+      const pauseMs = backoffMs(times, REQUEST_AGAIN_MS, intervals.maxHandlerBackoffMs)
       const paused = pauseUnlessAborted(this.#timers, pauseMs, over)
       try {
         await this.#requests.put(
@@ -256,6 +262,9 @@ export interface ResponderOptions extends Pick<HandleOptions, 'member' | 'signal
   readonly ack?: WriteConcern
 }
 
+/** The default time that an answer is kept for a repeated request. */
+const ANSWER_MEMORY_MS = 600_000
+
 export class Responder {
   /**
    * `repeated` counts requests answered from the cache, and `failed` those whose function threw.
@@ -275,7 +284,7 @@ export class Responder {
   /** @throws TypeError, ConfigError; ClosedError */
   constructor (caches: RequestCaches, options: ResponderOptions, respond: Respond) {
     const { requests, responses, ports } = checkCaches(caches, 'a Responder')
-    const { rememberMs = intervals.answerMemoryMs, ack = 'in-sync', ...handling } = knownOptions(
+    const { rememberMs = ANSWER_MEMORY_MS, ack = 'in-sync', ...handling } = knownOptions(
       options,
       ['group', 'member', 'signal', 'concurrency', 'rememberMs', 'ack'],
       'Responder'
@@ -319,7 +328,7 @@ export class Responder {
       this.#unwritten.set(fields, record = await this.#call(request, key, signal))
       // The shard may have moved during a long call. If the next responder has answered, keep its
       // response.
-      const isLong = this.#clock.monotonicMs() - fromMs >= intervals.requestAgainMs
+      const isLong = this.#clock.monotonicMs() - fromMs >= REQUEST_AGAIN_MS
       if (isLong) record = await this.#responses.get(key, { signal }) ?? record
     }
     await this.#responses.put(key, record, this.#writing)

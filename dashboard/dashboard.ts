@@ -21,7 +21,7 @@ import { systemPorts } from '../node/system.js'
 import { checkAccess, type AccessOptions } from './http.js'
 import { type DashboardAction, Routes } from './routes.js'
 import { EventLog } from './stats/event-log.js'
-import { bucketCountsOf, History } from './stats/collectors.js'
+import { bucketCountsOf, History, MAX_RECENT_POINTS } from './stats/collectors.js'
 import { Monitor, throughputOf } from './stats/monitor.js'
 
 export interface DashboardOptions extends AccessOptions {
@@ -46,6 +46,11 @@ export interface Dashboard {
 const OPTIONS: ReadonlySet<string> = new Set<keyof DashboardOptions>(['show', 'hosts', 'adminToken',
   'onAction'])
 
+/** Points of the coarse history: a day of minutes. */
+const MAX_DAY_POINTS = 1440
+/** The time between two points of the coarse history. */
+const DASHBOARD_MINUTE_MS = 60_000
+
 /**
  * Creates a dashboard for the node that uses these metrics. Create it before `openNode`. Pass it to
  * `serveMetrics` as `dashboard`, or call its `handle` from your own server.
@@ -59,8 +64,8 @@ export function createDashboard (given: Metrics, options: DashboardOptions = {})
   const access = checkAccess(options)
   const { clock } = systemPorts
   const log = new EventLog(clock, limits)
-  const recent = new History(intervals.dashboardTickMs, limits.maxRecentPoints)
-  const day = new History(intervals.dashboardMinuteMs, limits.maxDayPoints)
+  const recent = new History(intervals.dashboardTickMs, MAX_RECENT_POINTS)
+  const day = new History(DASHBOARD_MINUTE_MS, MAX_DAY_POINTS)
   const readsLag = metrics.lagEveryMs !== 0
   let last: Monitor | undefined
   const monitor = (): Monitor | undefined => {

@@ -22,7 +22,6 @@ import { checkKey } from '../engine/base/values.js'
 import { describe } from '../engine/checks/arguments.js'
 import * as v from '../engine/checks/schema.js'
 import { limits } from '../engine/limits.js'
-import { intervals } from '../engine/timing.js'
 import type { Cache } from '../node/cache/cache.js'
 import { readQueryPage, type QueryPosition } from '../pubsub/client/queries.js'
 import { assertOwnSite, assertRight, beginReply, readBody, RefusedRequest, replyFailure, replyJson,
@@ -152,9 +151,12 @@ const PostedAction = v.variant('action', [
 ])
 type PostedAction = v.InferOutput<typeof PostedAction>
 
+/** The body of an action: a few names, and a key. */
+export const MAX_DASHBOARD_BODY_BYTES = 8 * 1024
+
 /** @throws RefusedRequest */
 async function readAction (request: IncomingMessage): Promise<PostedAction> {
-  const body = await readBody(request, limits.maxDashboardBodyBytes)
+  const body = await readBody(request, MAX_DASHBOARD_BODY_BYTES)
   const parsed = v.safeParse(PostedAction, parsedJson(body.toString(), 'the body'))
   if (parsed.success) return parsed.output
   const [issue] = parsed.issues
@@ -250,9 +252,21 @@ export interface RouteParts {
   readonly onAction: (action: DashboardAction) => void
 }
 
+/** Reads of records and actions that a dashboard has under way. Each may load a cold shard. */
+const MAX_DASHBOARD_CALLS = 8
+/** Records that a dashboard follows at a time. Each is a watch, and keeps a connection. */
+export const MAX_DASHBOARD_STREAMS = 16
+/** A read of records by a dashboard ends after this time. */
+const DASHBOARD_CALL_MS = 10_000
+/**
+ * How long a dashboard follows a record before the page has to ask again, since the viewer may be
+ * gone.
+ */
+const DASHBOARD_STREAM_MS = 300_000
+
 const KINDS_OF_WORK = {
-  call: { most: limits.maxDashboardCalls, forMs: intervals.dashboardCallMs },
-  stream: { most: limits.maxDashboardStreams, forMs: intervals.dashboardStreamMs }
+  call: { most: MAX_DASHBOARD_CALLS, forMs: DASHBOARD_CALL_MS },
+  stream: { most: MAX_DASHBOARD_STREAMS, forMs: DASHBOARD_STREAM_MS }
 }
 
 export class Routes {

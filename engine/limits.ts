@@ -1,8 +1,7 @@
 /**
- * Every limit on what is accepted, queued, kept or sent, each with its reason. Other code takes its
- * limits from here. The exceptions are defined beside their code: numbers that a format, a platform
- * or a port fixes, the chunk size of a loop, the length at which a message truncates a quoted text,
- * and the size of a process-wide cache that only saves work.
+ * The limits that users can set, that must fit each other, or that several modules share. Tests and
+ * the simulation make them small, so that buffers fill. Any other bound is a constant beside its
+ * code.
  *
  * Limits are passed in as a value. The core imports only the type, and the code that opens a node,
  * a test or a simulation chooses the value, so that small limits reach every check.
@@ -160,24 +159,10 @@ const defaults = Object.freeze({
    * limit.
    */
   maxConsumerGroups: 4096,
-  /** Members of one consumer group. Each sends four heartbeats a second. */
-  maxGroupMembers: 1024,
-  /**
-   * Nodes to which a member reports its start position. Two members then have one in common even if
-   * one node is down.
-   */
-  maxBeginningNodes: 3,
   /** Concurrent handler calls, and attempts for one key. A higher number is surely a mistake. */
   maxHandlerCalls: 10_000,
   /** The default number of attempts before `handle` may give up on a key: 1.5 s of retries. */
   handlerAttempts: 5,
-  /**
-   * Retries of the write of a dead letter. They outlast a failover, but do not block a drain
-   * forever.
-   */
-  maxDeadLetterRetries: 3,
-  /** Characters of the reason in a dead letter, since an error may quote a whole record. */
-  maxReasonCharacters: 1000,
   /**
    * Removed or expired consumer groups that a shard remembers, so that a returning replica cannot
    * revive them and a returning consumer gets a reset. Each costs 50 bytes and a row in the store.
@@ -195,15 +180,6 @@ const defaults = Object.freeze({
   maxRegions: 8,
   /** Bytes of diffs in one reply to another region. Compressing them blocks the event loop. */
   maxRegionAnswerBytes: 512 * KIB,
-  /**
-   * Requests from one other region that a node handles at a time. Each node there sends up to four.
-   */
-  maxRegionQuestions: 1024,
-  /**
-   * A shorter message to another region is not compressed, because that would save only a few
-   * bytes.
-   */
-  minCompressedBytes: 256,
   /**
    * A longer message to another region is not compressed, which bounds the size after
    * decompression.
@@ -226,17 +202,6 @@ const defaults = Object.freeze({
    * With more than half as many, all keys may run ahead together until the clock catches up.
    */
   maxKeysAhead: 65_536,
-  /**
-   * An event timed by the writer's own clock is ordered after that writer's previous write to the
-   * key. For that, the last writes of at least this many keys are remembered. The number is small
-   * so that they are garbage-collected young.
-   */
-  minRecentWrites: 512,
-  /** The same while the writer's clock is behind the versions of its writes: a few MB. */
-  maxRecentWrites: 32_768,
-  /** Keys whose raised timestamps are remembered, and raises for each: at most about 5 MB. */
-  maxRaisedKeys: 4096,
-  maxRaisesPerKey: 16,
 
   /** Expired records that one sweep removes before it yields: 3 ms, and more with indexes. */
   maxExpiredPerSweep: 512,
@@ -255,11 +220,6 @@ const defaults = Object.freeze({
   maxWholeMessageBytes: 85 * MIB,
   /** Parts of one logical message: enough for the largest one in the smallest parts. */
   maxParts: 1400,
-  /**
-   * Incomplete multi-part messages on one connection. More than this means that some have lost a
-   * part, so the oldest is dropped.
-   */
-  maxPartialMessages: 64,
   /**
    * Requests in flight on one connection. Further ones fail with TOO_BUSY. Batches of writes do not
    * count (see `maxWritesInFlight`), and neither do requests for a few missing deltas.
@@ -307,15 +267,6 @@ const defaults = Object.freeze({
    * replica.
    */
   maxTransferBytes: 2048 * MIB,
-  /**
-   * How often one repair starts a block transfer before it fails and leaves the shard to the next
-   * repair.
-   */
-  maxTransferStarts: 2,
-  /**
-   * Passes in a row in which a transfer does not catch up with the writers. Fewer may be a burst.
-   */
-  maxVainPasses: 4,
   /** A larger diff is fetched after the other placement groups, or beside their repairs. */
   maxPromptDiffBytes: 4 * MIB,
   /**
@@ -327,15 +278,11 @@ const defaults = Object.freeze({
    * Elements of state vectors that a node tries out to save a round trip: a millisecond of work.
    */
   maxGuessedVectorElements: 4096,
-  /** The last repairs that the status of a cache lists. */
-  maxRepairNotes: 16,
   /**
    * Requests that wait for the repair rate limit. A cache has about three for each node that it is
    * behind. A further one fails, and is repeated after a later heartbeat.
    */
   maxRepairWaiters: 4096,
-  /** Interrupted transfers that are kept for resuming. Each may hold most of a shard. */
-  maxBrokenTransfers: 4,
   /**
    * Bytes of small diffs or batches that a repair merges at once: a quarter of the largest delta.
    */
@@ -352,11 +299,6 @@ const defaults = Object.freeze({
    */
   maxItemsPerRequest: 4096,
   /**
-   * Concurrent probes for undiscovered nodes. A search takes about 25 for each known node. More at
-   * a time finish sooner, but load the connection more.
-   */
-  maxPresenceQuestions: 64,
-  /**
    * Cursors in one commit or one delta batch. The receiver merges them in one turn of 5 to 10 ms.
    */
   maxCursorsPerCommit: 512,
@@ -371,11 +313,6 @@ const defaults = Object.freeze({
    */
   maxShardsPerCollection: 64,
   /**
-   * Incarnations that a shard lists before it retires those without live entries. Each costs 10
-   * bytes in every cursor.
-   */
-  maxIdleIncarnations: 16,
-  /**
    * Incarnations that a shard keeps listing for consumer groups that have not read all their
    * writes. Beyond that, those groups are reset, because each incarnation costs every cursor 10
    * bytes.
@@ -387,15 +324,6 @@ const defaults = Object.freeze({
    * often.
    */
   maxEndedIncarnations: 24,
-  /**
-   * The speed at which a cache rewrites the entries of ended incarnations: a third of a slow link.
-   */
-  maxTakeoverBytesPerMs: 333,
-  /**
-   * Entries that the rewritten entries of one delta are compared with. A set element may have one
-   * per incarnation.
-   */
-  maxTakeoverMeetings: 4096,
   /** The speed of the scrub of a cache. An entry counts for 128 bytes more than it has. */
   maxScrubBytesPerMs: 16 * KIB,
   /**
@@ -415,7 +343,7 @@ const defaults = Object.freeze({
    */
   maxCopiedKeys: 64,
   /** Records that the scrub replaces in one turn. */
-  maxMendedRecords: 256,
+  maxScrubRepairedRecords: 256,
   /**
    * Retired incarnations that are summarized in one state vector element, counting the previous
    * summary.
@@ -434,14 +362,10 @@ const defaults = Object.freeze({
   maxTombstonesPerPage: 192,
   /** Pages of compacted tombstones that a compaction reads in one step. */
   maxTombstonePagesPerStep: 32,
-  /** Once compactions have loaded so many bytes of compacted tombstones, further ones wait. */
-  maxLoadedTombstoneBytes: 16 * MIB,
   /** Pages of compacted tombstones that a cache keeps in memory after a lookup. */
   maxCachedTombstonePages: 256,
   /** Compacted tombstones in one reply to a peer, another region or an export. */
   maxTombstonesPerReply: 4096,
-  /** Calls of `purge` whose progress a node remembers for a cache. An older one starts over. */
-  maxPurges: 8,
   /**
    * Departing placement groups that one handover step checks. Each costs its new replicas a
    * request.
@@ -454,11 +378,6 @@ const defaults = Object.freeze({
   maxCatchUpRounds: 5,
   /** Replicas that one task asks in parallel. Each may send `maxDiffReplyBytes` at once. */
   maxPeersAtOnce: 4,
-  /**
-   * How often one handover step asks the new replicas whether they have the data, which may still
-   * be in flight. The next step asks again.
-   */
-  maxHandOverTries: 4,
   /**
    * Bytes of incomplete messages on one connection: enough for two of the largest. The oldest
    * message is given up for a new one.
@@ -505,7 +424,7 @@ const defaults = Object.freeze({
    * Incarnations whose last heartbeat is kept for decoding their next partial one: those of a full
    * cluster, and as many that have just ended.
    */
-  maxBeatBases: 1024,
+  maxHeartbeatBases: 1024,
   /** Nodes that an error lists when it says whose clocks it compared. */
   maxNodesNamed: 8,
   /**
@@ -523,7 +442,7 @@ const defaults = Object.freeze({
    * nodes are listed, since few are replaced at a time and a heartbeat must fit one message. A
    * hello also addresses up to this many nodes by name, or else all.
    */
-  maxNamesTold: 64,
+  maxNamesReported: 64,
   /**
    * Unacknowledged writes per cache in one process. Their batches wait for replicas, so they do not
    * count toward `maxRequestsInFlight`. An abandoned write counts until its batch has finished.
@@ -591,11 +510,6 @@ const defaults = Object.freeze({
   /** Links of the span of a batch. The SDKs of OpenTelemetry keep as many by default. */
   maxLinksPerSpan: 128,
   /**
-   * An unanswered request for missing batches is repeated only if it asks for at most this many. A
-   * lost message is then recovered soon, and a busy node does not send much twice.
-   */
-  maxBatchesToRepeat: 16,
-  /**
    * Writers that a replica remembers in order to ignore duplicate batches. Each cache of a process
    * counts as one. Fewer write to one node within a minute. A further writer gets no reply until
    * there is room.
@@ -643,9 +557,9 @@ const defaults = Object.freeze({
    */
   maxColdBlockBytes: 8 * KIB,
   /** Unstored bytes at which compaction pauses, because durable writes queue behind them. */
-  maxFoldAheadBytes: MIB,
+  maxCompactAheadBytes: MIB,
   /** Blocks and key pages after which a page of changes from disk ends: each takes up to 0.6 ms. */
-  maxBlockLooksPerPage: 64,
+  maxBlockReadsPerPage: 64,
   /**
    * Records in a partially loaded shard, and entries or field states of one record. They are loaded
    * in one turn, at about 3 µs each. For more, the whole shard is loaded.
@@ -656,15 +570,6 @@ const defaults = Object.freeze({
    * or a background task. A larger one is read in passes, which takes longer.
    */
   minGuestBytes: 4 * MIB,
-  /** Concurrent scans and exports of such larger shards. A further one loads its shard whole. */
-  maxKeyWindows: 4,
-  /** Calls and deltas of a cache that wait for cold shards: twice what a writer has under way. */
-  maxColdWaits: 32_768,
-  /**
-   * Bytes of replicated deltas that wait for cold shards. Further ones are dropped and repaired
-   * later.
-   */
-  maxColdWaitBytes: 16 * MIB,
   /**
    * Concurrent cold reads of a cache for calls, and as many for each reply to another node. A
    * commit waits behind one read of each.
@@ -683,23 +588,9 @@ const defaults = Object.freeze({
    */
   maxColdDeltas: 32,
   /**
-   * Bytes of uncompacted deltas or late blocks with which a shard may be evicted. Its first get
-   * reads them in 10 ms.
-   */
-  maxLeavingTailBytes: 256 * KIB,
-  /**
-   * A larger shard is not evicted for being idle, because the next scan or query would time out.
-   */
-  maxIdleShardBytes: 64 * MIB,
-  /**
    * Uncompacted deltas at which an idle node compacts them, since a restart takes 10 µs for each.
    */
   maxCalmDeltas: 8192,
-  /**
-   * Shards whose delta logs a node checks each second. Compacting that many small shards takes most
-   * of a second.
-   */
-  maxSweptTails: 2048,
   /**
    * Startup verifies and reads a whole store up to this size, in about a second. Of a larger one it
    * reads only shard metadata.
@@ -712,8 +603,6 @@ const defaults = Object.freeze({
   minPressureBytes: 4 * MIB,
   /** Non-register fields that a snapshot lists. With more, it marks every field as possibly one. */
   maxClaimedFields: 64,
-  /** Bytes of deltas waiting to be stored; a writer that outruns the disk is made to wait here. */
-  maxUnstoredBytes: 64 * MIB,
   /**
    * Bytes of one commit to a store, and of one page that is read back. SQLite writes them in about
    * 10 ms, which the write of a setting may have to wait. A larger blob is committed by itself.
@@ -760,11 +649,6 @@ const defaults = Object.freeze({
   /** Passes among them that copy all pages, because the changed ones are not known. */
   maxWholeCopies: 4,
   /**
-   * Bytes that a backup copies between two fsyncs. One fsync of 1 GB blocked the node's commits for
-   * 0.7 s.
-   */
-  maxUnsyncedCopyBytes: 32 * MIB,
-  /**
    * Items that a `store` command lists per cache, such as findings, so that they fit on a screen.
    */
   maxStoreReportItems: 10,
@@ -773,11 +657,6 @@ const defaults = Object.freeze({
   maxPollLimit: 10_000,
   /** Shards one poll or scan names: enough to fill a batch from many nearly quiet shards. */
   maxShardsPerPoll: 256,
-  /**
-   * Shards that were read from a syncing replica and that a consumer polls again at any
-   * notification: one short poll.
-   */
-  maxUnsureAtHint: 16,
   /**
    * Keys whose last state a consumer with `skipUnchanged` remembers, in 12 bytes each. The others
    * may be delivered unchanged.
@@ -790,23 +669,12 @@ const defaults = Object.freeze({
   maxRecentKeys: 262_144,
   /** Changes that wait in a consumer for `minIntervalMs`. It stops polling at this many. */
   maxHeldChanges: 65_536,
-  /** The same in bytes, for large records. */
-  maxHeldChangeBytes: 64 * MIB,
-  /** Bytes of cursors in one poll. The replica takes at most 20 ms to read them. */
-  maxPollCursorBytes: 128 * KIB,
   /** Bytes of records in one poll reply: it ends early rather than growing past this. */
   maxPollReplyBytes: 4 * MIB,
-  /**
-   * Many consumers of one process share maxPollReplyBytes between their polls. Each gets this much
-   * at least: some hundred records.
-   */
-  minPollReplyBytes: 64 * KIB,
   /**
    * A larger record gets its own poll reply, so that no other records wait for it or fail with it.
    */
   largeRecordBytes: 512 * KIB,
-  /** Bytes of records in the first reply of a node. Later ones follow the speed of the link. */
-  firstReplyBytes: 256 * KIB,
   /**
    * Entries that a poll skips because their records were already delivered: about 5 ms. Then the
    * page ends, and may be empty.
@@ -817,8 +685,6 @@ const defaults = Object.freeze({
    * and as many older ones: a few milliseconds. The others are still read later.
    */
   maxRotatedEntries: 4096,
-  /** Attempts to look up the keys of `knownKeys`. Together they outlast a failover. */
-  maxGoneKeyAttempts: 3,
   /** Keys one call may read: all the records are in memory at once. */
   maxKeysPerRead: 10_000,
   /**
@@ -835,13 +701,6 @@ const defaults = Object.freeze({
    * every change of it half a microsecond.
    */
   maxIndexes: 16,
-  /**
-   * Changed keys whose index update is deferred. A key that is written repeatedly meanwhile costs
-   * one update. A query first updates all of them, which takes a few milliseconds.
-   */
-  maxUnindexedKeys: 256,
-  /** Fields one query has conditions on: each is checked for every candidate. */
-  maxQueryConditions: 32,
   /** Values one `in` lists: each is looked up in the index, or compared with. */
   maxQueryInValues: 1024,
   /**
@@ -859,7 +718,7 @@ const defaults = Object.freeze({
   maxQueryCandidates: 2500,
   /**
    * Records that a query checks before it yields to other work. It finishes the current shard
-   * first, which may add `maxQueryCandidates` and `maxUnindexedKeys`.
+   * first, which may add `maxQueryCandidates` and `MAX_UNINDEXED_KEYS`.
    */
   maxQueryRecordsPerTurn: 500,
   /**
@@ -867,8 +726,6 @@ const defaults = Object.freeze({
    * sorted once for all pages.
    */
   maxKeysPerPage: 8192,
-  /** Replaces `maxQueryCandidates` if the keys are sorted, since more pages then cost little. */
-  maxOrderedCandidates: 500,
   /**
    * Records that a scan or query yields to its caller between two checks of the clock. Nothing else
    * runs while the caller's loop works on them.
@@ -879,54 +736,18 @@ const defaults = Object.freeze({
    * each is a line of metrics. Also the shards or placement groups that one consumer event names.
    */
   maxStatusItems: 256,
-  /**
-   * After measuring consumer group lag, a node pauses this many times as long as the measurement
-   * took. So it measures for at most a twentieth of the time, however large the lag.
-   */
-  lagRestFactor: 19,
   /** Requests that the public API of a node works on at a time. A waiting poll is one of them. */
   maxApiRequests: 4096,
   /** Bytes of those requests. Parsed JSON takes several times as much. */
   maxApiRequestBytes: 32 * MIB,
-  /**
-   * Bytes of one request or reply of the public API, if `max_payload` of NATS allows that many.
-   * Each is parsed or built in one turn.
-   */
-  maxApiMessageBytes: 8 * MIB,
   /**
    * Consumers that a node runs for clients of its API. Each may hold a batch and its last reply.
    */
   maxApiSessions: 512,
   /** Connections to `millpond serve`. Each may be a watch, which holds a batch. */
   maxHttpApiConnections: 1024,
-  /** Watches of `millpond serve` that can be resumed after their connection has ended. */
-  maxResumableWatches: 128,
-  /** The last events of a watch at which it can be resumed. Each retains a set of cursors. */
-  maxResumableEvents: 64,
-  /** Connections to the port of the metrics. Each takes a file, which the stores need too. */
-  maxMetricsConnections: 256,
-  /**
-   * Bytes of one request to the metrics port. Node.js accepts 16 KiB of headers, and a body has at
-   * most 8 KiB.
-   */
-  maxHttpRequestBytes: 64 * KIB,
-  /** Bytes of a request that are parsed at a time. They hold 28 of the shortest requests. */
-  httpPieceBytes: 512,
-  /** Reads of records and actions that a dashboard has under way. Each may load a cold shard. */
-  maxDashboardCalls: 8,
-  /**
-   * Like `lagRestFactor`, for a dashboard's measurements. A person waits for these, and they stop
-   * when the page is closed.
-   */
-  dashboardRestFactor: 9,
-  /** Records that a dashboard follows at a time. Each is a watch, and keeps a connection. */
-  maxDashboardStreams: 16,
-  /** The body of an action: a few names, and a key. */
-  maxDashboardBodyBytes: 8 * KIB,
   /** Nodes that a dashboard asks in one interval. It asks those of a larger cluster less often. */
   maxDashboardNodes: 32,
-  /** Keys that a node counts for a heat map. It finds each key with over 1/1024 of its writes. */
-  maxHotKeyCounters: 1024,
   /** Writes per second that a node counts by key. Of more, it takes a random sample. */
   maxHotKeySamplesPerSecond: 2000,
   /** Replays of dead letters that wait at a coordinator, or a member. A person asks for each. */
@@ -939,19 +760,6 @@ const defaults = Object.freeze({
   maxDashboardRecords: 50,
   /** Requests to replicas for one such page. Empty shards would otherwise keep it waiting. */
   maxDashboardScans: 64,
-  /** Fields of a record that a dashboard shows. A list of records has a tenth of them. */
-  maxDashboardFields: 200,
-  /** Characters of a value that a dashboard shows. A list of records has a tenth of them. */
-  maxDashboardValueChars: 1000,
-  /** Points of the fine history of a dashboard, and of the lag of one consumer group. */
-  maxRecentPoints: 300,
-  /** Points of its coarse history: a day of minutes. */
-  maxDayPoints: 1440,
-  /**
-   * Incarnations of one import, 10 bytes each in every cursor. That is enough for three consumer
-   * groups at different positions. Further groups get records again that they had already seen.
-   */
-  maxImportLives: 8,
   /** Shards named in one hint, about 3 bytes each; more make several hints. */
   maxShardsPerHint: 8192,
 
@@ -960,76 +768,20 @@ const defaults = Object.freeze({
    * quote left open costs no more.
    */
   maxRowBytes: MIB,
-  /** Columns of a CSV: as many as a spreadsheet has. */
-  maxCsvColumns: 16_384,
-  /** Characters at the start of a CSV that decide the types of its columns. They are held. */
-  maxCsvSampleCharacters: MIB,
-  /** Records of a cache that `ingest` reads for the types of their fields. */
-  maxTypeSampleRecords: 1000,
-  /** Bytes of a line of an export: the largest entry, where JSON takes 16 bytes for each of it. */
-  maxExportLineBytes: 4 * MIB,
   /**
    * Rows that `ingest` has handed over and that are not confirmed yet: half of maxWritesInFlight,
    * so none waits in the cache for their number; if one would for their bytes, `ingest` waits.
    */
   maxUnconfirmedRows: 8192,
-  /**
-   * Consumers of one `consume --until-idle`. Each lost connection takes another one, and a link
-   * that is lost more often than once in the idle time would keep a script waiting for ever.
-   */
-  maxUntilIdleRounds: 5,
-  /**
-   * The default number of events that a sink buffers under overload: about a second of a fast
-   * stream.
-   */
-  maxWaitingEvents: 131_072,
-  /**
-   * Bytes of the keys and values of those events, which may be a thousand times as large as usual.
-   */
-  maxWaitingEventBytes: 64 * MIB,
-  /**
-   * The default for the bytes that a sink has in flight. They pass a link of 1 MB/s within one
-   * attempt.
-   */
-  maxEventBytesInFlight: 2 * MIB,
-  /** Different warnings of one ChangeCapture. Each is remembered, so that it comes once. */
-  maxCaptureWarnings: 10_000,
-  /** Messages that a bridge takes from its source, or sends to its target, at a time. */
-  maxBridgeBatch: 1000,
-  /** Bytes that a bridge sends at a time. Half of what a Kafka broker takes by default. */
-  maxBridgeBatchBytes: 512 * KIB,
-  /** Bytes of one fetch from Kafka. The client decodes them in one turn of the event loop. */
-  maxBridgeFetchBytes: 4 * MIB,
   /** Bytes of a message that a bridge parses. It is what Kafka and NATS carry by default. */
   maxBridgeMessageBytes: MIB,
-  /** Bytes of plain NATS messages that wait in a bridge, or that it asks JetStream for at once. */
-  maxBridgeQueueBytes: 64 * MIB,
-  /** Marks of a bridge that wait in its sink. They bound the messages that are unacknowledged. */
-  maxUnalignedMarks: 8,
-  /** Unacknowledged messages of a JetStream consumer. Bridges near it only if nodes are behind. */
-  maxBridgeUnacknowledged: 100_000,
-  /** Bytes of messages in one buffer of a bridge's source, and between two of its marks. */
-  maxBridgeBufferBytes: 16 * MIB,
-  /** Keys whose last time a sink remembers while it copies a cache. It may keep twice as many. */
-  maxCopyTimes: 65_536,
   /**
    * The default number of records after which a Source sends a checkpoint barrier. A database sink
    * holds them all at once.
    */
   maxRecordsPerMark: 10_000,
-  /** The initial and smallest number of records in a transaction of a database sink. */
-  minRecordsPerTransaction: 16,
-  /**
-   * A database sink that holds more items assumes that a step of its pipeline drops the checkpoint
-   * barriers.
-   */
-  maxItemsWithoutMark: 2_000_000,
   /** Items that an AsyncMap works on at once, by default: four full requests to a replica. */
-  maxOpenItems: 1024,
-  /** Requests of one requester that wait for their answers. Each begins with a write. */
-  maxOpenRequests: 8192,
-  /** Characters that a file sink buffers for one write. */
-  maxFileChunkCharacters: 64 * 1024
+  maxOpenItems: 1024
 })
 
 export type Limits = { readonly [name in keyof typeof defaults]: number }
@@ -1096,7 +848,7 @@ export function assertLimits (l: Limits): void {
     [l.maxKeyBytes * 8 <= l.maxEntryBytes, 'maxEntryBytes must be at least 8 times maxKeyBytes'],
     [l.maxPartialBytes >= l.maxWholeMessageBytes,
       'maxPartialBytes must be at least maxWholeMessageBytes'],
-    [l.maxBeatBases > l.maxMembers, 'maxBeatBases must be more than maxMembers'],
+    [l.maxHeartbeatBases > l.maxMembers, 'maxHeartbeatBases must be more than maxMembers'],
     [l.maxGroups <= l.maxShards, 'maxShards must be at least maxGroups'],
     [l.maxEntryBytes * 2 <= l.maxRowBytes, 'maxRowBytes must be at least twice maxEntryBytes'],
     [l.maxEntryBytes <= l.maxPollReplyBytes, 'maxPollReplyBytes must be at least maxEntryBytes'],

@@ -24,7 +24,7 @@ import { RecordTable, type PartSink } from './record/record-table.js'
 import { admit, entriesOf, fieldStatesOf, removeEntry, unsetValues, type AdmitSinks,
   type Index } from './record/record.js'
 import { filterRow } from './row/row.js'
-import { blockedMemoryMs, intervals } from './timing.js'
+import { intervals } from './timing.js'
 import type { PageReader } from './tombstones/archive.js'
 import { endBelow, NO_HORIZON, type Horizon } from './tombstones/horizon.js'
 
@@ -41,6 +41,14 @@ import { endBelow, NO_HORIZON, type Horizon } from './tombstones/horizon.js'
 interface ReportState {
   at: number
   updates: number
+}
+
+/**
+ * How long a shard counts as blocked after it last refused an unreadable entry. Peers are asked for
+ * that entry once per newerReleaseReportMs, and one of them may be late.
+ */
+function blockedMemoryMs (): number {
+  return intervals.newerReleaseReportMs * 2
 }
 
 class NewerReleaseTracker {
@@ -65,7 +73,7 @@ class NewerReleaseTracker {
     this.#refusedAt = now
     const reported = this.#reportOf(form.code ?? -1)
     reported.updates++
-    if (now < reported.at + intervals.newerReleaseToldMs * VERSION_UNITS_PER_MS) return null
+    if (now < reported.at + intervals.newerReleaseReportMs * VERSION_UNITS_PER_MS) return null
     const { updates } = reported
     reported.at = now
     reported.updates = 0

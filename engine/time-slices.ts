@@ -5,7 +5,7 @@
  * pages that this node has in memory, would run to its end without any timers or messages. There
  * would be no flush and no heartbeat, and other nodes would declare this one down. Such work
  * therefore checks here between its chunks. A slice begins at the first check, and is used up after
- * intervals.turnBudgetMs. The next one begins when the event loop has had a turn.
+ * TURN_BUDGET_MS. The next one begins when the event loop has had a turn.
  *
  * All work on one event loop shares the budget. Only flushes and the processing of heartbeats have
  * their own (replication/deltas/flush.ts, replication/membership/failure-detector.ts). There are
@@ -26,7 +26,6 @@
 import { PacedQueue } from './async/concurrency.js'
 import type { Limits } from './limits.js'
 import type { Ports } from './ports.js'
-import { intervals } from './timing.js'
 
 /** Small chunks between two clock reads. A read costs a twentieth of a buffered write. */
 const SMALL_CHUNKS_PER_CHECK = 32
@@ -49,6 +48,23 @@ class WaitQueue {
     this.#resolve()
   }
 }
+
+/**
+ * The length of a time slice: how long work may run before timers and messages get to run. One turn
+ * of the event loop may hold several such budgets plus a chunk of 20 ms, and must end within 50 ms
+ * even on a slow machine. Yielding costs only a few microseconds.
+ */
+export const TURN_BUDGET_MS = 5
+/**
+ * A turn of the event loop that takes longer was prolonged by work without a budget: messages, or
+ * the program.
+ */
+const LONG_TURN_MS = 50
+/**
+ * The most extra time that commits and repairs get after a long turn: a fifth of the default
+ * heartbeat interval.
+ */
+const MAX_TURN_CREDIT_MS = 100
 
 export class TimeSlicer {
   readonly #ports: SlicerPorts
@@ -83,7 +99,7 @@ export class TimeSlicer {
   isOver (dueMs = Infinity): boolean {
     const nowMs = this.#ports.clock.monotonicMs()
     this.#beganMs ??= this.#begin(nowMs)
-    return nowMs - this.#beganMs >= intervals.turnBudgetMs || nowMs >= dueMs
+    return nowMs - this.#beganMs >= TURN_BUDGET_MS || nowMs >= dueMs
   }
 
   /**
@@ -121,8 +137,8 @@ export class TimeSlicer {
   #giveCredit (waitsSinceMs: number): void {
     const nowMs = this.#ports.clock.monotonicMs()
     const waitedMs = nowMs - waitsSinceMs
-    this.#creditEndsMs = waitedMs > intervals.longTurnMs
-      ? nowMs + Math.min(waitedMs / 2, intervals.maxTurnCreditMs)
+    this.#creditEndsMs = waitedMs > LONG_TURN_MS
+      ? nowMs + Math.min(waitedMs / 2, MAX_TURN_CREDIT_MS)
       : -Infinity
   }
 
@@ -134,8 +150,7 @@ export class TimeSlicer {
     const { clock } = this.#ports
     await Promise.resolve()
     const fromMs = clock.monotonicMs()
-    const isFull = (): boolean =>
-      this.#isFull || clock.monotonicMs() - fromMs >= intervals.turnBudgetMs
+    const isFull = (): boolean => this.#isFull || clock.monotonicMs() - fromMs >= TURN_BUDGET_MS
     await this.#calls.releaseWaiting(fromMs, isFull)
     if (!this.#calls.isEmpty) this.#beganMs ??= this.#begin(fromMs)
   }

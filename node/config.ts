@@ -8,7 +8,7 @@ import { describe, isClassless, knownNames, shortened } from '../engine/checks/a
 import * as v from '../engine/checks/schema.js'
 import { ConfigError, MillpondError } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
-import { clientTimingOf, intervals, minimumPace, TimingConfig, timingOf, type Pace,
+import { clientTimingOf, minimumPace, TimingConfig, timingOf, type Pace,
   type Timing } from '../engine/timing.js'
 import { placeChangeSchema, weightSchema, type PlaceChange } from '../pubsub/protocol/requests.js'
 import type { RegionNames } from '../replication/contexts.js'
@@ -397,6 +397,13 @@ export const nodeConfig = (limits: Limits) =>
     timing: v.optional(TimingConfig, {})
   })
 
+/**
+ * The default time that a client waits to find the cluster's nodes. Nodes answer a hello within
+ * MAX_HELLO_LINGER_MS plus MAX_HEARTBEAT_SOON_MS. The remainder allows for busy processes, and
+ * for nodes that start at the same time.
+ */
+export const CONNECT_TIMEOUT_MS = 3000
+
 export const ClientConfig = v.strictObject({
   /** The name of the cluster to connect to. */
   cluster: v.string(),
@@ -422,7 +429,7 @@ export const ClientConfig = v.strictObject({
    * the cluster's nodes, from 10 to 3,600,000 ms. Raise it to wait for a server or cluster that is
    * starting. A refused login or certificate fails at once. Default: 3000.
    */
-  connectTimeoutMs: v.optional(ConnectTimeout, intervals.connectTimeoutMs),
+  connectTimeoutMs: v.optional(ConnectTimeout, CONNECT_TIMEOUT_MS),
   /**
    * Intervals and timeouts. A client uses only `flushIntervalMs`, `requestTimeoutMs`, `heartbeatMs`
    * and `failureTimeoutMs`.

@@ -10,7 +10,6 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { assertMethods } from '../engine/checks/arguments.js'
 import { assertLimits, limits as usualLimits, type Limits } from '../engine/limits.js'
 import type { Ports, Timer } from '../engine/ports.js'
-import { intervals } from '../engine/timing.js'
 import { InProcessNetwork } from '../replication/transport/in-process-network.js'
 import type { Transport } from '../replication/transport/transport.js'
 
@@ -59,6 +58,12 @@ let suspendedForMs = 0
 let lastCheckMs = 0
 
 /**
+ * A shorter jump of the wall clock, or suspension of the machine, cannot be distinguished from
+ * the rounding of the clocks.
+ */
+const CLOCK_STEP_MS = 100
+
+/**
  * The total time for which the machine was suspended. If the wall clock has jumped against the
  * monotonic one, either it was set or the machine was suspended. Only after a suspension has the
  * uptime grown by more than the monotonic clock.
@@ -68,10 +73,10 @@ function suspendedMs (): number {
   if (shownMs === lastCheckMs) return suspendedForMs
   lastCheckMs = shownMs
   const currentOffsetMs = shownMs - performance.now()
-  if (Math.abs(currentOffsetMs - offsetMs) > intervals.clockStepMs) {
+  if (Math.abs(currentOffsetMs - offsetMs) > CLOCK_STEP_MS) {
     offsetMs = currentOffsetMs
     const forMs = upMs() - performance.now() - upBeforeMs
-    if (forMs > suspendedForMs + intervals.clockStepMs) suspendedForMs = forMs
+    if (forMs > suspendedForMs + CLOCK_STEP_MS) suspendedForMs = forMs
   }
   return suspendedForMs
 }

@@ -11,9 +11,10 @@ import { assertBooleans, assertFunctions } from '../engine/checks/options.js'
 import { ConfigError, PermissionError } from '../engine/errors.js'
 import { assertLimits, limits as usualLimits, type Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
-import { intervals, type Timing } from '../engine/timing.js'
+import type { Timing } from '../engine/timing.js'
 import type { Membership } from '../replication/membership/membership.js'
 import type { Place } from '../replication/membership/placement.js'
+import { NATS_CONNECT_TIMEOUT_MS } from '../replication/nats/dialer.js'
 import { connectNats } from '../replication/nats/nats-transport.js'
 import { Messenger } from '../replication/transport/messenger.js'
 import { subjectsOf } from '../replication/transport/subjects.js'
@@ -260,7 +261,7 @@ async function openTransport (
       onWaiting: waitsForNats === true ? natsWaitReporter({ ports, onEvent }) : undefined,
       signal: connectSignal,
       onAllowed: subject => onEvent({ type: 'subscription-allowed', subject }),
-      connectTimeoutMs: Math.max(connectTimeoutMs, intervals.natsConnectTimeoutMs)
+      connectTimeoutMs: Math.max(connectTimeoutMs, NATS_CONNECT_TIMEOUT_MS)
     })
   }
   if (network === undefined) {
@@ -277,6 +278,11 @@ async function openTransport (
   })
 }
 
+/**
+ * How often the command that runs a node reports what the node is waiting for, until it is ready.
+ */
+export const READY_REPORT_MS = 5000
+
 /** Throttles the event, because connection attempts come several times a second. */
 function natsWaitReporter (
   { ports: { clock }, onEvent }: Pick<Environment, 'ports' | 'onEvent'>
@@ -285,7 +291,7 @@ function natsWaitReporter (
   let reportedMs = -Infinity
   return error => {
     const nowMs = clock.monotonicMs()
-    if (nowMs - reportedMs < intervals.readyReportMs) return
+    if (nowMs - reportedMs < READY_REPORT_MS) return
     reportedMs = nowMs
     onEvent({ type: 'waiting-for-nats', forMs: Math.round(nowMs - beginMs), reason: error.message })
   }

@@ -5,7 +5,7 @@
 import type { CacheMeters } from '../engine/base/meters.js'
 import type { Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
-import { intervals, type Pace } from '../engine/timing.js'
+import type { Pace } from '../engine/timing.js'
 import type { Router } from '../replication/membership/router.js'
 import type { Tracing } from '../replication/transport/tracing.js'
 import type { RequestClient } from './client/request-client.js'
@@ -121,6 +121,12 @@ export class KeepAlive {
   }
 }
 
+/**
+ * How often a consumer checks whether it has to report that it is running. Nodes may want the
+ * report sooner, or may not have answered.
+ */
+const ALIVE_CHECK_MS = 10_000
+
 /** Never rejects, because the polls already report unreachable nodes. */
 async function keepAlive (
   { router, requests, ports, slots }: KeepAliveOptions,
@@ -132,7 +138,7 @@ async function keepAlive (
   const request = { cache: router.cache, consumerGroup }
   // The consumer's request for its group's cursors counts as the first notification.
   let notifiedMs = ports.clock.monotonicMs()
-  const checkMs = (): number => Math.min(router.aliveMs, intervals.aliveLookMs)
+  const checkMs = (): number => Math.min(router.aliveMs, ALIVE_CHECK_MS)
   for (;;) {
     await pauses.sleep(checkMs())
     if (ending.aborted) return

@@ -8,7 +8,6 @@ import { TokenBucket } from '../engine/async/token-bucket.js'
 import type { Limits } from '../engine/limits.js'
 import type { Clock, Timers } from '../engine/ports.js'
 import { timeSlicerOf, type SlicerPorts } from '../engine/time-slices.js'
-import { intervals } from '../engine/timing.js'
 import type { AwaitedNodes } from './client/request-client.js'
 
 export class Wake {
@@ -72,8 +71,14 @@ export class Wake {
  * records per second, a portion is one record.
  */
 
+/**
+ * A rate-limited consumer accumulates this much time's worth of records and reads them in two
+ * portions, so that a high rate does not cause one request per record.
+ */
+const RATE_BURST_MS = 100
+
 function burstOf (perSecond: number): number {
-  return Math.max(1, perSecond * intervals.rateBurstMs / 1000)
+  return Math.max(1, perSecond * RATE_BURST_MS / 1000)
 }
 
 export class RateLimit {
@@ -126,7 +131,7 @@ function portionOf ({ capacity }: TokenBucket): number {
  * Without it, one hint or a restored connection would make all of them send at once.
  *
  * - Consumers get their slots in order of arrival.
- * - A slot is a lease that expires after intervals.askingSlotMs. It is renewed while all nodes with
+ * - A slot is a lease that expires after POLL_SLOT_MS. It is renewed while all nodes with
  *   open requests keep answering, because more requests would only slow them down.
  * - No consumer waits if the process has at most limits.maxAskingConsumers consumers.
  */
@@ -140,6 +145,21 @@ export interface RequestSlotsOptions {
   }
   readonly consumers: { readonly size: number }
 }
+
+/**
+ * The backoff of a consumer if no replica could answer or continue its cursor, and between two
+ * attempts to find the committed cursors of its group.
+ */
+const CONSUMER_RETRY_MS = 20
+/**
+ * The cap on a consumer's backoff if a process has thousands of them, which would otherwise retry
+ * constantly.
+ */
+const MAX_CONSUMER_RETRY_MS = 2000
+/** A consumer gives its poll slot to others once a replica has not answered for this long. */
+export const POLL_SLOT_MS = 100
+/** A node answers limits.maxAskingConsumers small polls in about this time. */
+const NEAR_TRIP_MS = 4
 
 export class RequestSlots {
   readonly #options: RequestSlotsOptions
@@ -160,7 +180,7 @@ export class RequestSlots {
   /** Grows with the round-trip time, because a request in transit puts no load on a node. */
   get #slots (): number {
     const { requests, limits } = this.#options
-    const times = Math.max(1, Math.floor(requests.farthestRoundTripMs / intervals.nearTripMs))
+    const times = Math.max(1, Math.floor(requests.farthestRoundTripMs / NEAR_TRIP_MS))
     return Math.min(limits.maxAskingConsumers * times, limits.maxFarAskingConsumers)
   }
 
@@ -168,7 +188,7 @@ export class RequestSlots {
   get retryMs (): number {
     const { consumers, limits } = this.#options
     const rounds = Math.max(1, consumers.size / limits.maxAskingConsumers)
-    return Math.min(Math.ceil(intervals.consumerRetryMs * rounds), intervals.maxConsumerRetryMs)
+    return Math.min(Math.ceil(CONSUMER_RETRY_MS * rounds), MAX_CONSUMER_RETRY_MS)
   }
 
   /** @throws AbortedError if the consumer ends before it gets a slot; the errors of `ask` */
@@ -186,10 +206,10 @@ export class RequestSlots {
       isHeld = false
     }
     const checkLease = (): void => {
-      if (!awaited.areAllAnswering(intervals.askingSlotMs)) free()
-      else lease = ports.timers.after(intervals.askingSlotMs, checkLease)
+      if (!awaited.areAllAnswering(POLL_SLOT_MS)) free()
+      else lease = ports.timers.after(POLL_SLOT_MS, checkLease)
     }
-    let lease = ports.timers.after(intervals.askingSlotMs, checkLease)
+    let lease = ports.timers.after(POLL_SLOT_MS, checkLease)
     try {
       return await timeSlicerOf(ports).run(ask)
     } finally {

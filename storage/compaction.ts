@@ -56,6 +56,9 @@ export interface CompactionSchedulerOptions {
   readonly pageReader: Pick<TombstonePageReader, 'prefetch'> | undefined
 }
 
+/** Once compactions have loaded so many bytes of compacted tombstones, further ones wait. */
+const MAX_LOADED_TOMBSTONE_BYTES = 16 * 1024 * 1024
+
 export class CompactionScheduler {
   readonly #options: CompactionSchedulerOptions
   /** The shards to compact, in order of arrival. The value is set once the compaction has begun. */
@@ -168,7 +171,7 @@ export class CompactionScheduler {
     for (const each of [shard, ...persister.neighboursToCompact(shard)]) {
       const isNew = !this.#wanted.has(each)
       if (isNew) this.soon(each)
-      const isLarge = persister.bytesOf(each) > this.#options.limits.maxFoldAheadBytes
+      const isLarge = persister.bytesOf(each) > this.#options.limits.maxCompactAheadBytes
       if (isNew && isLarge && this.#wanted.has(each)) this.#lowPriority.add(each)
     }
   }
@@ -250,10 +253,10 @@ export class CompactionScheduler {
 
   /** Without a bound, all shards could have their tombstone pages in memory at once. */
   #waitsForMemory (shard: number): boolean {
-    const { table, limits } = this.#options
+    const { table } = this.#options
     return this.#loaded.size > 0 && !this.#loaded.has(shard) && !this.isUnderWay(shard) &&
       onlyIfResident(table.at(shard))?.horizon.archive.pages !== undefined &&
-      this.#loaded.values().reduce((sum, bytes) => sum + bytes) >= limits.maxLoadedTombstoneBytes
+      this.#loaded.values().reduce((sum, bytes) => sum + bytes) >= MAX_LOADED_TOMBSTONE_BYTES
   }
 
   /** How many bytes this flush may write for low-priority compactions. 1 allows a single block. */

@@ -62,8 +62,8 @@ export type RecordsNeeded =
   | { readonly kind: 'whole', readonly isChange?: true }
 
 /** How many keys of a large shard are read at a time. Each needs a key page and a block. */
-export function keysPerColdRead ({ maxBlockLooksPerPage }: Limits): number {
-  return Math.ceil(maxBlockLooksPerPage / 2)
+export function keysPerColdRead ({ maxBlockReadsPerPage }: Limits): number {
+  return Math.ceil(maxBlockReadsPerPage / 2)
 }
 
 export const WHOLE_SHARD: RecordsNeeded = { kind: 'whole' }

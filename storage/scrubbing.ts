@@ -25,7 +25,6 @@ import { bucketsFor, differingBuckets, ShardChecksums, type ChecksumParams, type
   type Sums } from '../engine/scrub.js'
 import { Shard } from '../engine/shard.js'
 import { runInSlices, timeSlicerOf, type SlicerPorts } from '../engine/time-slices.js'
-import { intervals } from '../engine/timing.js'
 import { EMPTY_ARCHIVE } from '../engine/tombstones/archive.js'
 import { NO_HORIZON } from '../engine/tombstones/horizon.js'
 import { onlyIfResident } from './residency.js'
@@ -151,6 +150,9 @@ interface RepairListener {
    */
   readonly onStored: (isDeliveredAgain: boolean) => void
 }
+
+/** The shortest pause of a scrub, also used while it waits for a delta or a compaction. */
+export const SCRUB_PAUSE_MS = 10
 
 export class ShardContents {
   readonly #shards: ShardSet
@@ -290,7 +292,7 @@ export class ShardContents {
     while (await this.#pace.inTurn(() => compactions.isPending(shard))) {
       compactions.hurry(shard)
       if (compactions.isHeld(shard)) onHeldUp()
-      await pause(this.#pace.ports.timers, intervals.scrubRestMs)
+      await pause(this.#pace.ports.timers, SCRUB_PAUSE_MS)
     }
     for (;;) {
       try {
@@ -329,7 +331,7 @@ export class ScrubThrottle {
    * Runs a step behind all other work, after any pause that the rate requires. @throws ClosedError
    */
   readonly inTurn = async <T>(step: () => T): Promise<T> => {
-    if (this.#owedMs >= intervals.scrubRestMs && !this.isClosed) {
+    if (this.#owedMs >= SCRUB_PAUSE_MS && !this.isClosed) {
       const pauseMs = Math.ceil(this.#owedMs)
       await (this.#pause ??= pause(this.ports.timers, pauseMs).then(() => {
         this.#owedMs -= pauseMs

@@ -379,7 +379,7 @@ export class ShardSet {
 
   /**
    * Runs the series on each shard in order, or concurrently if it has `shareOf`. It ends early
-   * after waiting for intervals.coldReplyMs.
+   * after waiting for COLD_REPLY_MS.
    */
   withEachShard<T> (series: ColdReadSeries<T>): T | Promise<T> {
     if (this.coldAccess !== undefined) return withEachShard(this.coldAccess, series)

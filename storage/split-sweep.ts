@@ -9,12 +9,25 @@
  * of a child. The sweep pauses between steps, and pauses longer if the event loop is busy.
  */
 import { pause } from '../engine/async/timers.js'
-import { intervals, splitYieldMs } from '../engine/timing.js'
+import { intervals } from '../engine/timing.js'
 import type { SlicerPorts } from '../engine/time-slices.js'
 import type { ShardSet } from './shard-set.js'
 
 /** The fixed cost of a parent, in entries, for creating its child shards and their snapshots. */
 const ITEMS_PER_PARENT = 32
+/** A split pauses this many times as long as other work has delayed its timer. */
+export const SPLIT_YIELD_FACTOR = 16
+/** The longest pause, so that a split finishes even on a node that is never idle. */
+export const MAX_SPLIT_YIELD_MS = 100
+
+/**
+ * The extra pause of a split whose timer fired `lateMs` late. A late timer means a busy event loop,
+ * where each step would add to the writers' backlog. Even on an idle loop, a timer is up to a
+ * millisecond late.
+ */
+function splitYieldMs (lateMs: number): number {
+  return Math.min(MAX_SPLIT_YIELD_MS, Math.max(0, lateMs - 1) * SPLIT_YIELD_FACTOR)
+}
 
 export class ParentSweep {
   #state: 'idle' | 'running' | 'again' | 'closed' = 'idle'
@@ -111,8 +124,8 @@ export class ParentSweep {
 
   async #pause (): Promise<void> {
     const { clock, timers } = this.ports
-    const dueMs = clock.monotonicMs() + intervals.splitRestMs
-    await pause(timers, intervals.splitRestMs)
+    const dueMs = clock.monotonicMs() + intervals.splitPauseMs
+    await pause(timers, intervals.splitPauseMs)
     const moreMs = splitYieldMs(clock.monotonicMs() - dueMs)
     if (moreMs > 0 && !this.#isClosed) await pause(timers, moreMs)
   }

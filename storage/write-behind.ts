@@ -29,9 +29,15 @@ import type { TimeSlicer } from '../engine/time-slices.js'
 import { intervals } from '../engine/timing.js'
 import type { Store, StoreBatch, StoredShard } from './store.js'
 
+/**
+ * The first backoff before a failed commit is retried. It doubles with every failure, so that a
+ * full disk is not hammered.
+ */
+export const MIN_STORE_RETRY_MS = 100
+
 /** The backoff before a failed write to the store is retried. Failures count from 1. */
 export function storeRetryMs (failures: number): number {
-  return backoffMs(failures, intervals.minStoreRetryMs, intervals.maxStoreRetryMs)
+  return backoffMs(failures, MIN_STORE_RETRY_MS, intervals.maxStoreRetryMs)
 }
 
 /*
@@ -332,6 +338,9 @@ interface Waiters {
   readonly settle: (error: StoreError | undefined) => void
 }
 
+/** Bytes of deltas waiting to be stored; a writer that outruns the disk is made to wait here. */
+export const MAX_UNSTORED_BYTES = 64 * 1024 * 1024
+
 class CommitLoop {
   /** How often a caller has waited for a commit. */
   waits = 0
@@ -406,12 +415,12 @@ class CommitLoop {
   }
 
   /**
-   * Whether more than limits.maxUnstoredBytes is queued. A caller that can wait should then await
+   * Whether more than MAX_UNSTORED_BYTES is queued. A caller that can wait should then await
    * synced() before it adds more. While commits fail, waiting would not help: snapshots replace the
    * queued deltas then, so the queue is bounded by the size of the shards.
    */
   get backlogged (): boolean {
-    return this.#failures === 0 && this.unstoredBytes > this.#options.limits.maxUnstoredBytes
+    return this.#failures === 0 && this.unstoredBytes > MAX_UNSTORED_BYTES
   }
 
   /**
@@ -421,10 +430,11 @@ class CommitLoop {
    */
   get takesBlocks (): boolean {
     if (this.#failures > 0) return true
-    const { maxFoldAheadBytes, maxBlockBytes } = this.#options.limits
+    const { maxCompactAheadBytes, maxBlockBytes } = this.#options.limits
     const isAwaited = this.#waiters !== undefined || this.#commits <= this.#awaitedUntil
     const blockBytes = this.#queue.blockBytes + (this.#running?.queue.blockBytes ?? 0)
-    return this.unstoredBytes < maxFoldAheadBytes && (!isAwaited || blockBytes < maxBlockBytes / 2)
+    return this.unstoredBytes < maxCompactAheadBytes &&
+      (!isAwaited || blockBytes < maxBlockBytes / 2)
   }
 
   /** Schedules the next commit. A running commit, or the backoff after a failure, comes first. */
@@ -624,6 +634,12 @@ interface DeltaLog {
   deltaBytes: number
 }
 
+/**
+ * Bytes of uncompacted deltas or late blocks with which a shard may be evicted. Its first get
+ * reads them in 10 ms.
+ */
+const MAX_EVICTED_LOG_BYTES = 256 * 1024
+
 class DeltaLogSizes {
   readonly #limits: Limits
   /** For a shard without deltas, only the size of its snapshot is kept, as a number. */
@@ -698,14 +714,14 @@ class DeltaLogSizes {
 
   hasLateBlocks (shard: number, blocks: number): void {
     const bytes = blocks * this.#limits.maxBlockBytes
-    if (bytes > this.#limits.maxLeavingTailBytes) this.#late.set(shard, bytes)
+    if (bytes > MAX_EVICTED_LOG_BYTES) this.#late.set(shard, bytes)
   }
 
   /** Whether a resident shard should be compacted before it is spilled. */
   isLongToLeave (shard: number): boolean {
     const { snapshotBytes, deltaBytes } = this.#of(shard)
     return this.coldLength(shard) > LEAVING_DELTA_LOG || this.#late.has(shard) ||
-      deltaBytes > Math.min(snapshotBytes, this.#limits.maxLeavingTailBytes)
+      deltaBytes > Math.min(snapshotBytes, MAX_EVICTED_LOG_BYTES)
   }
 
   /** The length of a delta log, where 1 is the limit for a cold shard. */

@@ -4,9 +4,9 @@
  * counts from the first message to the last. The bridge is done when two replicas have the last
  * state of each key.
  */
-import { loadKafka } from '../../connectors/bridges/kafka.js'
+import { loadKafka, MAX_BRIDGE_FETCH_BYTES } from '../../connectors/bridges/kafka.js'
+import { MAX_BRIDGE_BATCH } from '../../connectors/bridges/streams.js'
 import { Bridge, type Sink } from '../../connectors/index.js'
-import { limits } from '../../engine/limits.js'
 import type { Cache } from '../../index.js'
 import { waitFor } from '../../verification/testing/support.js'
 import { CACHE, inPlace, startCluster } from '../cluster.js'
@@ -57,8 +57,8 @@ async function readAlone (brokers: string[], groupId: string, count: number) {
       topics: [TOPIC],
       mode: 'earliest',
       autocommit: false,
-      batch: limits.maxBridgeBatch,
-      maxBytes: limits.maxBridgeFetchBytes,
+      batch: MAX_BRIDGE_BATCH,
+      maxBytes: MAX_BRIDGE_FETCH_BYTES,
       maxWaitTime: 500
     })
     let [read, meter] = [0, undefined as ReturnType<typeof startMeter> | undefined]

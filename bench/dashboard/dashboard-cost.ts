@@ -9,7 +9,8 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type LiveCache, bucketCountsOf, History } from '../../dashboard/stats/collectors.js'
+import { bucketCountsOf, History, MAX_RECENT_POINTS, DASHBOARD_MAX_COUNT_AGE_MS,
+  type LiveCache } from '../../dashboard/stats/collectors.js'
 import { EventLog } from '../../dashboard/stats/event-log.js'
 import { Monitor, throughputOf } from '../../dashboard/stats/monitor.js'
 import { intervals } from '../../engine/timing.js'
@@ -108,14 +109,14 @@ async function costsOf ({ shards, records, rounds }: Size, more: Partial<NodeCon
     })
   for (let at = 0; at < records; at += PUTS) await put(at, PUTS, 0)
   await cache.resetGroup('g', 'latest', { timeoutMs: 120_000 })
-  const recent = new History(intervals.dashboardTickMs, limits.maxRecentPoints)
+  const recent = new History(intervals.dashboardTickMs, MAX_RECENT_POINTS)
   const log = new EventLog(clock, limits)
   const monitor = new Monitor(node as LocalNode, { clock, limits, readsLag: true, log, recent })
   const work: Record<string, () => unknown> = {
     'a point of the history, and the events': () =>
       recent.add(bucketCountsOf(metrics.histograms), throughputOf(monitor.update()), clock),
     [SAMPLE]: () => monitor.heatOf('c', monitor.caches.get('c') as LiveCache),
-    'a status': () => node.statusOf(node.name, { maxCountAgeMs: intervals.dashboardMaxCountAgeMs }),
+    'a status': () => node.statusOf(node.name, { maxCountAgeMs: DASHBOARD_MAX_COUNT_AGE_MS }),
     'a status that counts records': () => node.statusOf(node.name),
     'the lag of one group': () => cache.describeGroup('g', { timeoutMs: 120_000 })
   }

@@ -112,7 +112,7 @@ function statesOf (
   })
 }
 
-/** @param heartbeats of each node that are counted: a multiple of intervals.wholeEveryBeats */
+/** @param heartbeats of each node that are counted: a multiple of intervals.heartbeatsPerFull */
 export async function heartbeatCost (
   scene: HeartbeatScene,
   heartbeats: number

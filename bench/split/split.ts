@@ -9,8 +9,8 @@ import { loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { LIVE_VIEW_MS } from '../../cli/commands/admin.js'
 import { startNatsServer } from '../../verification/chaos/network-nats.js'
-import { intervals } from '../../engine/timing.js'
 import { connect, MillpondError, type MillpondClient, type NodeStatus } from '../../index.js'
 import { BenchProcess, NODE_FLAGS } from '../engine/engine-rounds.js'
 import { short, targetsTable, type Target } from '../measure.js'
@@ -28,7 +28,7 @@ const UNCOUNTED = { maxCountAgeMs: 3_600_000, timeoutMs: 60_000 }
 const MOST_UNANSWERED = 200
 const WARM_UP_MS = 3000
 /** A minute: a shorter time has a major collection only by luck. */
-const QUIET_LOOKS = 60_000 / intervals.liveViewMs
+const QUIET_LOOKS = 60_000 / LIVE_VIEW_MS
 
 export interface SplitReport extends SplitPhases {
   readonly records: number
@@ -89,7 +89,7 @@ export async function runSplitBench (
         )
       )
     const look = async (to: number): Promise<boolean> => {
-      await sleep(intervals.liveViewMs) // as `millpond split` does
+      await sleep(LIVE_VIEW_MS) // as `millpond split` does
       return (await statuses()).every(({ caches }) =>
         caches[CACHE]?.shards === to && (caches[CACHE].parentsLeft ?? 0) === 0
       )

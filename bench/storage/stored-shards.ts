@@ -4,9 +4,8 @@ import { HybridClock } from '../../engine/base/hlc.js'
 import { limits } from '../../engine/limits.js'
 import { headLengthOf } from '../../engine/log/update-heads.js'
 import type { Row } from '../../engine/row/row.js'
-import { intervals } from '../../engine/timing.js'
 import { Topology } from '../../engine/topology/topology.js'
-import { timeSlicerOf } from '../../engine/time-slices.js'
+import { timeSlicerOf, TURN_BUDGET_MS } from '../../engine/time-slices.js'
 import { systemPorts } from '../../node/system.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import type { Store } from '../../storage/store.js'
@@ -53,7 +52,7 @@ export class StoredShards {
 
   /** One turn's part of a flush, as a node does it. @returns whether that was all */
   flush (): boolean {
-    const endMs = performance.now() + intervals.turnBudgetMs
+    const endMs = performance.now() + TURN_BUDGET_MS
     this.isPending = false
     const isWhole = this.shards.flush(() => performance.now() >= endMs)
     this.isPending ||= !isWhole

@@ -110,11 +110,14 @@ function withDrainState (error: unknown, node: string): unknown {
   )
 }
 
+/** The default refresh interval of `top` and `status --watch`. */
+export const LIVE_VIEW_MS = 1000
+
 async function untilEmpty (client: MillpondClient, node: string): Promise<NodeStatus> {
   let lastLine = ''
   let printedMs = 0
   const printReasons = printEachOnce()
-  for (;; await sleep(intervals.liveViewMs)) {
+  for (;; await sleep(LIVE_VIEW_MS)) {
     const status = await client.statusOf(node, POLL_OPTIONS)
     const groupsLeft = groupsLeftAt(status)
     const line = JSON.stringify(groupsLeft)
@@ -220,7 +223,7 @@ async function untilMoved (client: MillpondClient, cache: string, replicas: numb
   const printReasons = printEachOnce()
   let last = -1
   let movedMs = performance.now()
-  for (;; await sleep(intervals.liveViewMs)) {
+  for (;; await sleep(LIVE_VIEW_MS)) {
     const { nodes: all, unanswered } = await askMembers(client, POLL_OPTIONS)
     const nodes = all.filter(({ caches }) => cache in caches)
     const groupsLeft = groupsToMove(nodes, cache, replicas)
@@ -333,7 +336,7 @@ async function untilChanged (
 ): Promise<void> {
   const printReasons = printEachOnce()
   let [last, isAsked] = ['', false]
-  for (;; await sleep(intervals.liveViewMs)) {
+  for (;; await sleep(LIVE_VIEW_MS)) {
     const { shards, waiting, parentsLeft, away, silent } = await progressOf(client, cache)
     printReasons([
       ...waiting.flatMap(it => reshardingObstacles(it.node, it)),

@@ -11,14 +11,14 @@ import { OutputError } from '../../connectors/files/io.js'
 import { retry } from '../../engine/async/backoff.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
-import { limits } from '../../engine/limits.js'
-import { commitTimeoutMs, intervals, outageTimeoutMs } from '../../engine/timing.js'
+import type { Pace } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondClient } from '../../node/client.js'
 import type { MillpondEvent } from '../../node/events.js'
 import type { MetricsServer } from '../../node/observe/metrics-server.js'
 import { health } from '../../node/observe/metrics.js'
 import { attemptCommit } from '../../pubsub/consumer/consumer.js'
+import { COMMIT_RETRY_MS } from '../../pubsub/consumer/member.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import type { WatchedBatch } from '../../pubsub/consumer/watch.js'
 import { atRate, suppressing, withClient, type CacheFlags,
@@ -27,7 +27,7 @@ import { CommandError, EXIT } from '../failure.js'
 import { notInFuture } from '../flags.js'
 import { observe, type ObservationFlags } from '../observation.js'
 import { LineWriter, printChanges } from '../output.js'
-import { beginPrinting, type Printing } from '../terminal.js'
+import { beginPrinting, SLOW_READER_MS, type Printing } from '../terminal.js'
 
 /*
  * Where a batch is sent, and whether it may then be committed. A commit asserts that the changes
@@ -99,7 +99,7 @@ async function execute (command: string, batch: WatchedBatch, stop: AbortSignal)
   if (batch.changes.length + batch.resets.length === 0) return true
   if (stop.aborted) return false
   const child = spawn(command, { shell: true, stdio: ['pipe', 'inherit', 'inherit'] })
-  const endSoon = (): void => void setTimeout(() => child.kill(), intervals.slowReaderMs).unref()
+  const endSoon = (): void => void setTimeout(() => child.kill(), SLOW_READER_MS).unref()
   stop.addEventListener('abort', endSoon)
   const [[status, signal]] = await Promise.all([
     once(child, 'exit') as Promise<[number | null, string | null]>,
@@ -132,6 +132,17 @@ interface OutageSymptom {
   readonly atMs: number
 }
 
+/**
+ * How long `consume --until-idle` waits through an outage, which is enough for a node to restart.
+ * It is longer than behindTimeoutMs, which restarts with each consumer.
+ */
+function outageTimeoutMs ({ failureTimeoutMs }: Pace): number {
+  return Math.max(10_000, failureTimeoutMs * 10)
+}
+
+/** How often `consume --until-idle` checks for signs of an outage (outageTimeoutMs). */
+const OUTAGE_CHECK_MS = 250
+
 class OutageWatch {
   readonly #client: MillpondClient
   readonly #idleMs: number
@@ -156,7 +167,7 @@ class OutageWatch {
     const begunMs = performance.now()
     this.#sinceMs = undefined
     this.#hasWarned = false
-    this.#timer = setInterval(() => this.#check(begunMs), intervals.outageLookMs)
+    this.#timer = setInterval(() => this.#check(begunMs), OUTAGE_CHECK_MS)
   }
 
   /** Call this when a batch arrives, or the command ends. */
@@ -193,6 +204,17 @@ class OutageWatch {
     return error && { words: error.message, atMs: nowMs - error.agoMs }
   }
 }
+
+/**
+ * Consumers of one `consume --until-idle`. Each lost connection takes another one, and a link
+ * that is lost more often than once in the idle time would keep a script waiting for ever.
+ */
+export const MAX_UNTIL_IDLE_ROUNDS = 5
+/**
+ * A link counts as having stalled if a reply takes this much longer than the next one. Less is
+ * noise.
+ */
+export const STALLED_REPLY_MS = 100
 
 /**
  * Decides whether a consumer that ended as idle has really read everything. The library also ends
@@ -233,7 +255,7 @@ export class IdleEndCheck {
    * Call this after each consumer ends. A connection may be dead without having been reported as
    * lost, so it is probed with requests. Hints are lost while the connection is down, and arrive
    * too late if it delayed the first probe. In both cases another consumer has to run, up to
-   * limits.maxUntilIdleRounds.
+   * MAX_UNTIL_IDLE_ROUNDS.
    */
   async needsAnother (cache: Pick<Cache, 'has'>, signal: AbortSignal): Promise<boolean> {
     this.isInDoubt = false
@@ -244,7 +266,7 @@ export class IdleEndCheck {
       return this.nowMs() - askedMs
     }
     try {
-      const isHeldUp = await answerMs() - await answerMs() > intervals.heldUpAnswerMs
+      const isHeldUp = await answerMs() - await answerMs() > STALLED_REPLY_MS
       // Never twice in a row: on a slow link the first probe always queues behind the consumer's
       // traffic.
       this.isInDoubt = isHeldUp && this.#wasHeldUp
@@ -256,7 +278,7 @@ export class IdleEndCheck {
     const wasCutOff = this.#wasCutOff
     this.#wasCutOff = this.#isIdle = false
     if (!wasCutOff || this.unread !== undefined || signal.aborted) return false
-    if (++this.#rounds < limits.maxUntilIdleRounds) return true
+    if (++this.#rounds < MAX_UNTIL_IDLE_ROUNDS) return true
     this.unread =
       `the connection to NATS was lost or stalled in each of ${this.#rounds} attempts. Run ` +
       'the command again, perhaps with a shorter --until-idle'
@@ -313,6 +335,11 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
   return EXIT.ok
 }
 
+/** How long `consume --until-idle` tries to commit while no replica answers. */
+function commitTimeoutMs ({ failureTimeoutMs }: Pace): number {
+  return Math.max(10_000, failureTimeoutMs * 3)
+}
+
 async function deliverAll (
   client: MillpondClient,
   { cache, group, from = 'earliest', member, prefix, rate, untilIdle, ...flags }: ConsumeFlags,
@@ -361,7 +388,7 @@ export async function commitWithin (
     error instanceof MillpondError && error.retryable && performance.now() < deadlineMs
   await retry(() => attemptCommit(batch), {
     mayRetry: error => isTemporary(error) && !signal.aborted,
-    pause: () => sleep(intervals.commitRetryMs)
+    pause: () => sleep(COMMIT_RETRY_MS)
   }).catch((error: unknown) => {
     // If only the signal has ended the retries, the batch will simply be delivered again.
     if (!isTemporary(error)) throw error

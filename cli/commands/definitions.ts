@@ -20,8 +20,8 @@ import { coldOption, ifForgottenOption, jsonAnywayOption, logLevelOption, memory
   metricsHostOption, metricsPortOption, Option, typedFlags, withCache, withCluster, withReadFlags,
   minIntervalOption, skipUnchangedOption, type Command } from '../options.js'
 import { writeNdjson } from '../output.js'
-import { placeAt, runDrain, runPurge, runReplicas, runResharding, type DrainFlags, type PurgeFlags,
-  type ReplicasFlags, type ShardsFlags } from './admin.js'
+import { placeAt, runDrain, runPurge, runReplicas, runResharding, LIVE_VIEW_MS, type DrainFlags,
+  type PurgeFlags, type ReplicasFlags, type ShardsFlags } from './admin.js'
 import type { ChaosFlags } from './chaos.js'
 import type { DemoFlags } from './demo.js'
 import { runDump, runExport, runImport, type DumpFlags, type ExportFlags,
@@ -182,7 +182,7 @@ export function withStatusCommands (program: Command, end: (status: number) => v
   )
     .addOption(
       new Option('--watch [ms]', 'refresh with this pause, until q or Ctrl-C')
-        .preset(String(intervals.liveViewMs)).argParser(pause('--watch'))
+        .preset(String(LIVE_VIEW_MS)).argParser(pause('--watch'))
     )
     .option('--count <n>', 'with --watch: exit after this many updates', wholeNumber('--count', 1))
     .option('--json', 'print the full status as one JSON object; with --watch, one for each update')
@@ -193,7 +193,7 @@ export function withStatusCommands (program: Command, end: (status: number) => v
       '--every <ms>',
       'the pause between two updates, 100 to 3600000',
       pause('--every'),
-      intervals.liveViewMs
+      LIVE_VIEW_MS
     )
     .option(
       '--count <n>',

@@ -302,6 +302,9 @@ interface DemoCluster {
   close(): Promise<void>
 }
 
+/** How often the demo checks whether its nodes are ready, or have settled. */
+const DEMO_POLL_MS = 5
+
 async function openCluster (): Promise<DemoCluster> {
   const network = createNetwork()
   const nodes = await Promise.all(
@@ -317,7 +320,7 @@ async function openCluster (): Promise<DemoCluster> {
       )
     )
   )
-  while (!nodes.every(isReady)) await sleep(intervals.demoPollMs)
+  while (!nodes.every(isReady)) await sleep(DEMO_POLL_MS)
   const client = await connect({ cluster: CLUSTER }, { network })
   return {
     nodes,
@@ -379,6 +382,12 @@ export interface DemoRunOptions {
   /** The fraction of the input that is done after this many events, if known. */
   readonly share: (events: number) => number | undefined
 }
+
+/**
+ * How long the demo lets replicas and consumers settle, in addition to the time that its slow
+ * consumer needs.
+ */
+const DEMO_SETTLE_MS = 20_000
 
 class DemoRun {
   readonly #cluster: DemoCluster
@@ -501,14 +510,14 @@ class DemoRun {
    */
   async #settle (signal: AbortSignal): Promise<void> {
     const progress = startProgress({ label: 'settling', stream: process.stderr })
-    const deadlineMs = performance.now() + intervals.demoSettleMs +
+    const deadlineMs = performance.now() + DEMO_SETTLE_MS +
       this.#model.size / this.#slowRate * 1000
     while (performance.now() < deadlineMs) {
       for (const watch of this.#watches) await watch.look()
       const waiting = this.#fast.backlog + this.#slow.backlog
       if ((waiting === 0 || signal.aborted) && isConverged(this.#cluster.nodes)) break
       progress.update(this.#events, `backlog ${waiting}`)
-      await sleep(intervals.demoPollMs)
+      await sleep(DEMO_POLL_MS)
     }
     progress.stop()
   }

@@ -14,12 +14,13 @@ import { exportLineOf, readExport } from '../../connectors/files/export-lines.js
 import { OutputError } from '../../connectors/files/io.js'
 import { asError, errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import { ConfigError, UnavailableError } from '../../engine/errors.js'
-import { intervals, namedNodeTimeoutMs } from '../../engine/timing.js'
+import type { Pace } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { CacheRecord } from '../../node/cache/schema.js'
 import type { IfForgotten } from '../../node/cache/write-arguments.js'
 import type { MillpondClient } from '../../node/client.js'
 import type { Exported } from '../../pubsub/admin/export-format.js'
+import { IMPORT_TIMEOUT_MS } from '../../pubsub/admin/import.js'
 import { askMembers, withClient, type CacheFlags } from '../client.js'
 import { CommandError, EXIT, failureOf, inFlags } from '../failure.js'
 import { lineOfRecord, LineWriter, sortByKey, writeNdjson } from '../output.js'
@@ -52,6 +53,17 @@ export async function runDump (flags: DumpFlags): Promise<number> {
 }
 
 /**
+ * How long to wait for a heartbeat from a node that another node mentioned, before it counts as
+ * down.
+ */
+function namedNodeTimeoutMs ({ failureTimeoutMs }: Pace): number {
+  return failureTimeoutMs
+}
+
+/** How often `dump` checks whether a node's heartbeat has arrived (namedNodeTimeoutMs). */
+const NAMED_NODE_POLL_MS = 10
+
+/**
  * Waits for the node's heartbeat, which lists its placement groups. A client may be connected
  * before it has discovered every node.
  */
@@ -63,7 +75,7 @@ async function waitForHeartbeat (client: MillpondClient, node: string): Promise<
       `--node ${JSON.stringify(node)}: no such node; the nodes are ${names.join(', ')}`
     )
   }
-  const pollMs = intervals.namedNodePollMs
+  const pollMs = NAMED_NODE_POLL_MS
   for (let waitedMs = 0; !client.nodes.includes(node); waitedMs += pollMs) {
     const timeoutMs = namedNodeTimeoutMs(client.timing)
     if (waitedMs >= timeoutMs) {
@@ -92,7 +104,7 @@ export interface ExportFlags extends CacheFlags {
   readonly cursors?: readonly string[] | true
 }
 
-const LONG_TIMEOUT = { timeoutMs: intervals.importTimeoutMs } as const
+const LONG_TIMEOUT = { timeoutMs: IMPORT_TIMEOUT_MS } as const
 
 export async function runExport (file: string, flags: ExportFlags): Promise<number> {
   const interrupt = onInterrupt()
@@ -303,7 +315,7 @@ export function interruptionMessage (error: unknown, last: string | undefined): 
 function tooFewStores (message: string): string {
   const [count] = / \d+ of \d+ confirmed/.exec(message) ?? []
   return 'the import stopped, because too few replicas stored a batch within ' +
-    `${intervals.importTimeoutMs / 1000} ` +
+    `${IMPORT_TIMEOUT_MS / 1000} ` +
     `s${count === undefined ? '' : ` (${count.trim()})`}. Start more nodes or lower ` +
     '--stores'
 }

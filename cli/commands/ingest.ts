@@ -18,7 +18,7 @@ import { eventReader, readRows, type NoEvent, type RowEvent, type RowSource,
 import { asError, messageOf } from '../../engine/base/thrown.js'
 import { ConfigError, MillpondError, PermissionError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
-import { ingestTimeoutMs } from '../../engine/timing.js'
+import type { Pace } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { putPartsOf } from '../../node/cache/internals.js'
 import type { IfForgotten } from '../../node/cache/write-arguments.js'
@@ -59,6 +59,9 @@ export function readEvents (source: RowSource): AsyncIterable<LineEvent> {
   })()
 }
 
+/** Records of a cache that `ingest` reads for the types of their fields. */
+const MAX_TYPE_SAMPLE_RECORDS = 1000
+
 /**
  * Samples the first records of a cache, so that the next file of a feed keeps the types of its
  * fields. Returns one value for each field that holds only numbers or only strings. A cache that
@@ -76,7 +79,7 @@ async function storedValuesOf (
         if (value === '' || (typeof value !== 'string' && typeof value !== 'number')) continue
         if (typeof values.getOrInsert(name, value) !== typeof value) mixed.add(name)
       }
-      if (++records === limits.maxTypeSampleRecords) break
+      if (++records === MAX_TYPE_SAMPLE_RECORDS) break
     }
   } catch (error) {
     if (!(error instanceof MillpondError)) throw error
@@ -122,6 +125,13 @@ export async function runIngest (file: string, flags: IngestFlags): Promise<numb
   } finally {
     interrupt.end()
   }
+}
+
+/**
+ * The timeout of a write in `ingest`: enough to notice that a node died and to find the next one.
+ */
+function ingestTimeoutMs ({ failureTimeoutMs }: Pace): number {
+  return Math.max(20_000, failureTimeoutMs * 3)
 }
 
 class Ingest {

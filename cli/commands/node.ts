@@ -10,13 +10,13 @@ import { runAllStepsInOrder } from '../../engine/async/concurrency.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { AbortedError, ClosedError, PermissionError, TimeoutError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
 import { defaultSettings } from '../../node/config.js'
 import type { MillpondEvent, OnMillpondEvent } from '../../node/events.js'
 import type { MillpondNode } from '../../node/lifecycle/local-node.js'
 import type { Logger } from '../../node/observe/logger.js'
 import { openNode } from '../../node/open-node.js'
 import { keepHeapTight } from '../../node/system.js'
+import { READY_REPORT_MS } from '../../node/wiring.js'
 import { CommandError, EXIT, starting } from '../failure.js'
 import { observe } from '../observation.js'
 import { aborted, onInterrupt } from '../terminal.js'
@@ -71,7 +71,7 @@ function logReadinessChanges (node: Pick<MillpondNode, 'waitsFor'>, logger: Logg
       loggedReason = reason
     }
     hasWaited = reason !== undefined
-  }, intervals.readyReportMs)
+  }, READY_REPORT_MS)
   return () => clearInterval(timer)
 }
 
@@ -170,7 +170,7 @@ async function waitUntilReady (
 ): Promise<boolean> {
   for (;;) {
     try {
-      await node.whenReady({ timeoutMs: intervals.readyReportMs, signal })
+      await node.whenReady({ timeoutMs: READY_REPORT_MS, signal })
       return true
     } catch (error) {
       if (signal.aborted || error instanceof ClosedError) return false

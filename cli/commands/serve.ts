@@ -18,6 +18,7 @@ import { intervals } from '../../engine/timing.js'
 import { maxApiBytes, requestApi } from '../../node/api/nats-service.js'
 import { openApiDocument } from '../../node/api/openapi.js'
 import { isConsumerOperation, OPERATION_NAMES } from '../../node/api/schemas.js'
+import { API_COMMIT_MS } from '../../node/api/session.js'
 import { errorBodyOf, errorReply, OK, okReply, parseBody,
   type ApiReply } from '../../node/api/wire.js'
 import type { MillpondClient } from '../../node/client.js'
@@ -114,7 +115,7 @@ class HttpApi {
     this.#limits = limits
     this.#subjects = apiSubjectsOf(cluster)
     this.#openApi = okReply(JSON.stringify(openApiDocument(limits)))
-    this.#watches = new WatchEvents(limits)
+    this.#watches = new WatchEvents()
   }
 
   /** Never rejects. */
@@ -128,7 +129,7 @@ class HttpApi {
 
   /** Lets the calls in progress finish for a while, so that their clients learn the outcome. */
   async finish (): Promise<void> {
-    const timeout = AbortSignal.timeout(intervals.apiCommitMs)
+    const timeout = AbortSignal.timeout(API_COMMIT_MS)
     await unlessAborted(Promise.allSettled(this.#calls), timeout, 'no').catch(() => {})
     await new Promise(resolve => setImmediate(resolve)) // lets their replies be written
   }
@@ -183,7 +184,7 @@ class HttpApi {
   }
 
   async #call (subject: string, request: IncomingMessage): Promise<ApiReply> {
-    const maxBytes = maxApiBytes(this.nats, this.#limits)
+    const maxBytes = maxApiBytes(this.nats)
     const bytes = Math.min(maxBytes, Number(request.headers['content-length'] ?? 0))
     if (this.#requestBytes + bytes > this.#limits.maxApiRequestBytes) {
       throw new BusyError('this server has too many requests in progress. Try again shortly')
@@ -198,6 +199,9 @@ class HttpApi {
   }
 }
 
+/** How long `millpond serve` waits for a reply, beyond the time that the request names. */
+const HTTP_CALL_MS = 15_000
+
 /** How long the nodes may take. A body is parsed only if it may ask for more than the default. */
 function timeoutOf (body: Buffer): number {
   const { waitMs, timeoutMs } = (body.includes('Ms"') ? parseBody(body) : {}) as Record<
@@ -205,7 +209,7 @@ function timeoutOf (body: Buffer): number {
     unknown
   >
   const askedMs = Math.max(0, Number(waitMs ?? timeoutMs) || 0)
-  return intervals.httpCallMs + Math.min(askedMs, intervals.maxMemberAwayMs)
+  return HTTP_CALL_MS + Math.min(askedMs, intervals.maxMemberAwayMs)
 }
 
 function assertMethod (method: string | undefined, wanted: string): void {

@@ -15,8 +15,6 @@ import { beginReply } from '../../dashboard/http.js'
 import { dropOldest, setNewest } from '../../engine/base/collections.js'
 import { assertKnown, describe } from '../../engine/checks/arguments.js'
 import { BadRequestError } from '../../engine/errors.js'
-import type { Limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
 import { jsonOfChange } from '../../node/api/session.js'
 import { errorBodyOf } from '../../node/api/wire.js'
 import type { Cache } from '../../node/cache/cache.js'
@@ -29,11 +27,16 @@ const PARAMETERS: ReadonlySet<string> = new Set(['key', 'prefix', 'from'])
 /** The cursors of the last events of one stream, by their ids. */
 type History = Map<string, BatchCursors>
 
+/** Watches of `millpond serve` that can be resumed after their connection has ended. */
+const MAX_RESUMABLE_WATCHES = 128
+/** The last events of a watch at which it can be resumed. Each retains a set of cursors. */
+const MAX_RESUMABLE_EVENTS = 64
+/** How often a quiet stream of server-sent events gets a comment, so that proxies keep it. */
+const EVENT_STREAM_PING_MS = 15_000
+
 export class WatchEvents {
   /** By cache and stream, the least recently used first. */
   readonly #histories = new Map<string, History>()
-
-  constructor (private readonly limits: Limits) {}
 
   /**
    * Resolves when the client has disconnected, or the watch has failed.
@@ -63,7 +66,7 @@ export class WatchEvents {
       response.write(`${id === undefined ? '' : `id: ${id}\n`}event: ${event}\ndata: ${data}\n\n`)
     const ping = setInterval(() => {
       if (!response.writableNeedDrain) response.write(':\n\n')
-    }, intervals.eventStreamPingMs)
+    }, EVENT_STREAM_PING_MS)
     const [stream, history] = [randomUUID(), new Map() as History]
     let [events, isReady] = [0, false]
     try {
@@ -95,8 +98,8 @@ export class WatchEvents {
   }
 
   #keep (name: string, history: History): void {
-    dropOldest(history, this.limits.maxResumableEvents)
-    setNewest(this.#histories, name, history, this.limits.maxResumableWatches)
+    dropOldest(history, MAX_RESUMABLE_EVENTS)
+    setNewest(this.#histories, name, history, MAX_RESUMABLE_WATCHES)
   }
 }
 

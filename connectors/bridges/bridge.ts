@@ -14,7 +14,6 @@ import { errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import type { Fields } from '../../engine/base/values.js'
 import { ConfigError, ValueError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { systemPorts } from '../../node/system.js'
 import { Retries, warnOnStream, type RetryEvent } from '../common.js'
@@ -29,7 +28,8 @@ import { KafkaSink, KafkaSource } from './kafka.js'
 import { MapMessages, placeOf } from './mapping.js'
 import { JetStreamSink, JetStreamSource, SubjectSource } from './nats.js'
 import { openPostgresTable } from './postgres.js'
-import type { MessageSource, OnRefused, SourceMessage } from './streams.js'
+import { BRIDGE_MARK_MS, type MessageSource, type OnRefused,
+  type SourceMessage } from './streams.js'
 
 /** A node or a client. */
 interface Caches {
@@ -136,7 +136,7 @@ export class Bridge extends EventEmitter {
     })
     const reading: SourceOptions = {
       group,
-      markEveryMs: intervals.bridgeMarkMs,
+      markEveryMs: BRIDGE_MARK_MS,
       ...prefix !== undefined && { filter: { prefix } }
     }
     if (postgres !== undefined) {

@@ -10,12 +10,11 @@ import type * as Kafka from '@platformatic/kafka'
 import type { BaseOptions, ClusterMetadata, Consumer, MessagesBatch } from '@platformatic/kafka'
 import { asError, messageOf } from '../../engine/base/thrown.js'
 import { ConfigError, ConnectionError } from '../../engine/errors.js'
-import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import { checked, KafkaSinkOptions, KafkaSourceOptions, loadPeer,
   readSettingFile } from './config.js'
-import { applyOrSplit, MessageSink, MessageSource, type OnRefused, type Outgoing, type Session,
-  type SourceMessage, type Target } from './streams.js'
+import { applyOrSplit, MessageSink, MessageSource, MAX_BRIDGE_BATCH, type OnRefused, type Outgoing,
+  type Session, type SourceMessage, type Target } from './streams.js'
 
 /**
  * The client loads its codecs with `require`. If it is imported under a loader such as tsx, these
@@ -116,6 +115,9 @@ export class KafkaSource extends MessageSource {
 
 type Commit = Parameters<Consumer['commit']>[0]['offsets'][number]
 
+/** Bytes of one fetch from Kafka. The client decodes them in one turn of the event loop. */
+export const MAX_BRIDGE_FETCH_BYTES = 4 * 1024 * 1024
+
 class KafkaSession implements Session {
   /** A recreated topic has a new id, and its offsets start over. */
   readonly #topicIds: ReadonlyMap<string, string>
@@ -141,8 +143,8 @@ class KafkaSession implements Session {
         mode: 'committed',
         fallbackMode: 'earliest',
         autocommit: false,
-        batch: limits.maxBridgeBatch,
-        maxBytes: limits.maxBridgeFetchBytes,
+        batch: MAX_BRIDGE_BATCH,
+        maxBytes: MAX_BRIDGE_FETCH_BYTES,
         maxWaitTime: FETCH_WAIT_MS
       })
       void joining.then(async stream => {

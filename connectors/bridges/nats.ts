@@ -17,8 +17,8 @@ import { connectPlain, type PlainConnection } from '../../replication/nats/nats-
 import { warnOnStream } from '../common.js'
 import { checked, JetStreamSinkOptions, JetStreamSourceOptions,
   SubjectSourceOptions } from './config.js'
-import { MessageSink, MessageSource, type OnRefused, type Outgoing, type Session,
-  type SourceMessage, type Target } from './streams.js'
+import { MessageSink, MessageSource, MAX_BRIDGE_BATCH, MAX_BRIDGE_BUFFER_BYTES, BRIDGE_MARK_MS,
+  type OnRefused, type Outgoing, type Session, type SourceMessage, type Target } from './streams.js'
 
 type NatsSettings = SubjectSourceOptions['nats']
 
@@ -75,15 +75,18 @@ async function flush ({ connection }: PlainConnection): Promise<void> {
 async function* batchesOf<T> (items: Readable): AsyncGenerator<T[]> {
   for await (const first of items) {
     const batch = [first as T]
-    while (batch.length < limits.maxBridgeBatch && items.readableLength > 0) {
+    while (batch.length < MAX_BRIDGE_BATCH && items.readableLength > 0) {
       batch.push(items.read() as T)
     }
     yield batch
   }
 }
 
+/** Bytes of plain NATS messages that wait in a bridge, or that it asks JetStream for at once. */
+const MAX_BRIDGE_QUEUE_BYTES = 64 * 1024 * 1024
+
 /**
- * How many messages to ask for, so that they fit into `limits.maxBridgeQueueBytes` at their largest
+ * How many messages to ask for, so that they fit into `MAX_BRIDGE_QUEUE_BYTES` at their largest
  * size. The client's own `max_bytes` can stall at a message that exceeds the rest of a request.
  */
 function pullSizeOf ({ connection }: PlainConnection, { config }: StreamInfo): number {
@@ -91,8 +94,8 @@ function pullSizeOf ({ connection }: PlainConnection, { config }: StreamInfo): n
     connection.info?.max_payload ?? limits.maxBridgeMessageBytes,
     config.max_msg_size > 0 ? config.max_msg_size : Infinity
   )
-  const fitting = Math.floor(limits.maxBridgeQueueBytes / largest)
-  return Math.max(1, Math.min(fitting, limits.maxBridgeBatch))
+  const fitting = Math.floor(MAX_BRIDGE_QUEUE_BYTES / largest)
+  return Math.max(1, Math.min(fitting, MAX_BRIDGE_BATCH))
 }
 
 /**
@@ -105,6 +108,9 @@ const DESCRIPTION = 'Millpond bridge of the stream created '
 function streamCreatedOf ({ config }: ConsumerInfo): string | undefined {
   return config.description?.split(DESCRIPTION)[1]?.split(/\s/)[0]
 }
+
+/** Unacknowledged messages of a JetStream consumer. Bridges near it only if nodes are behind. */
+const MAX_BRIDGE_UNACKNOWLEDGED = 100_000
 
 /** Reads a JetStream stream through a durable pull consumer. */
 export class JetStreamSource extends MessageSource {
@@ -149,7 +155,7 @@ export class JetStreamSource extends MessageSource {
         description: DESCRIPTION + created,
         ack_policy: 'explicit',
         ack_wait: ackWaitMs * 1e6,
-        max_ack_pending: limits.maxBridgeUnacknowledged,
+        max_ack_pending: MAX_BRIDGE_UNACKNOWLEDGED,
         ...subject !== undefined && { filter_subject: subject }
       })
     })
@@ -205,7 +211,7 @@ class JetStreamSession implements Session {
   #reportProgress (): void {
     if (this.plain.connection.isClosed()) return
     for (const message of this.#held) message.working()
-    const everyMs = Math.max(intervals.bridgeMarkMs, this.facts.ackWaitMs / 3)
+    const everyMs = Math.max(BRIDGE_MARK_MS, this.facts.ackWaitMs / 3)
     this.#progressTimer = systemPorts.timers.after(everyMs, () => this.#reportProgress())
   }
 
@@ -214,7 +220,7 @@ class JetStreamSession implements Session {
     const options = { max_messages: this.facts.pullSize, expires: FETCH_WAIT_MS }
     let [count, bytes] = [0, 0]
     for (let asked = 0; count === asked && !this.#isStopped; asked += options.max_messages) {
-      if (count >= limits.maxBridgeBatch || bytes >= limits.maxBridgeBufferBytes) return
+      if (count >= MAX_BRIDGE_BATCH || bytes >= MAX_BRIDGE_BUFFER_BYTES) return
       for await (const message of await this.consumer.fetch(options)) {
         this.#held.add(message)
         count++
@@ -231,7 +237,7 @@ class JetStreamSession implements Session {
     }
     try {
       while (!this.#isStopped) {
-        const arriving = Readable.from(this.#fetch(), { highWaterMark: limits.maxBridgeBatch })
+        const arriving = Readable.from(this.#fetch(), { highWaterMark: MAX_BRIDGE_BATCH })
         for await (const batch of batchesOf<JsMsg>(arriving)) {
           await assertSameStream()
           this.#unmarked.push(...batch)
@@ -275,7 +281,7 @@ const MESSAGE_OVERHEAD_BYTES = 256
 
 /**
  * Reads plain NATS subjects as a member of a queue group. NATS delivers these at most once, and
- * cannot be slowed. So messages beyond `limits.maxBridgeQueueBytes` are dropped, counted and
+ * cannot be slowed. So messages beyond `MAX_BRIDGE_QUEUE_BYTES` are dropped, counted and
  * reported as a 'warning'.
  */
 export class SubjectSource extends MessageSource {
@@ -299,7 +305,7 @@ export class SubjectSource extends MessageSource {
         callback: (error, received) => {
           if (error !== null) return void waiting.destroy(errorOf(error, what))
           if (isEnded) return
-          if (bytes < limits.maxBridgeQueueBytes) {
+          if (bytes < MAX_BRIDGE_QUEUE_BYTES) {
             // The payload is a view, which would keep the client's whole buffer.
             const message = { subject: received.subject, value: new Uint8Array(received.data) }
             bytes += sizeOf(message)

@@ -12,7 +12,6 @@ import { assertFunctions } from '../../engine/checks/options.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
 import type { SourcePosition } from '../../node/cache/write-arguments.js'
 import { systemPorts } from '../../node/system.js'
 import { callBackAfter, isTemporary, Retries, warnOnStream,
@@ -55,6 +54,13 @@ const NO_SHARDS = {
   isIdle: false
 }
 
+/** Messages that a bridge takes from its source, or sends to its target, at a time. */
+export const MAX_BRIDGE_BATCH = 1000
+/** Bytes of messages in one buffer of a bridge's source, and between two of its marks. */
+export const MAX_BRIDGE_BUFFER_BYTES = 16 * 1024 * 1024
+/** The longest time for which a bridge holds a record back, or an acknowledgment. */
+export const BRIDGE_MARK_MS = 250
+
 /**
  * A Readable of SourceMessages and Marks. Committing a mark acknowledges the messages before it. It
  * emits 'ready' once it has connected, and 'retry' with a RetryEvent after a later failure.
@@ -76,7 +82,7 @@ export abstract class MessageSource extends Readable {
   #resume: (() => void) | undefined
 
   constructor (private readonly name: string) {
-    super({ objectMode: true, highWaterMark: limits.maxBridgeBatch })
+    super({ objectMode: true, highWaterMark: MAX_BRIDGE_BATCH })
     this.#retries = new Retries(this, name)
     this.#lastMark.resolve()
   }
@@ -99,7 +105,7 @@ export abstract class MessageSource extends Readable {
   }
 
   get #isFull (): boolean {
-    return this.#bufferedBytes >= limits.maxBridgeBufferBytes
+    return this.#bufferedBytes >= MAX_BRIDGE_BUFFER_BYTES
   }
 
   override _read (): void {
@@ -151,8 +157,8 @@ export abstract class MessageSource extends Readable {
         this.#unmarked += batch.length
         // A session may hold on to its messages until they are acknowledged.
         this.#unmarkedBytes += bytes
-        const { maxRecordsPerMark, maxBridgeBufferBytes } = limits
-        if (this.#unmarked >= maxRecordsPerMark || this.#unmarkedBytes >= maxBridgeBufferBytes) {
+        const { maxRecordsPerMark } = limits
+        if (this.#unmarked >= maxRecordsPerMark || this.#unmarkedBytes >= MAX_BRIDGE_BUFFER_BYTES) {
           this.#mark()
         } else this.#markLater()
         const resumed = () => new Promise<void>(resolve => this.#resume = resolve)
@@ -173,7 +179,7 @@ export abstract class MessageSource extends Readable {
    * for each small batch, which would slow it further.
    */
   #markLater (): void {
-    this.#markTimer ??= systemPorts.timers.after(intervals.bridgeMarkMs, () => {
+    this.#markTimer ??= systemPorts.timers.after(BRIDGE_MARK_MS, () => {
       this.#markTimer = undefined
       if (this.#isLastMarkOpen) this.#markLater()
       else this.#mark()
@@ -243,6 +249,9 @@ export interface Target {
   close(): Promise<void>
 }
 
+/** Bytes that a bridge sends at a time. Half of what a Kafka broker takes by default. */
+const MAX_BRIDGE_BATCH_BYTES = 512 * 1024
+
 /**
  * A Writable that sends the records of a Source to a broker. One batch is in flight at a time, and
  * it has each key once, so a retry cannot reorder the states of a key. It emits 'ready' once it has
@@ -283,8 +292,7 @@ export abstract class MessageSink extends Writable {
     )
     this.#batch.set(key, { record, json })
     this.#bytes += json.length
-    const { maxBridgeBatch, maxBridgeBatchBytes } = limits
-    if (this.#batch.size < maxBridgeBatch && this.#bytes < maxBridgeBatchBytes) proceed()
+    if (this.#batch.size < MAX_BRIDGE_BATCH && this.#bytes < MAX_BRIDGE_BATCH_BYTES) proceed()
     else callBackAfter(this.#flush(), proceed)
   }
 

@@ -376,6 +376,8 @@ interface Table {
 
 /** The usual suffixes that the names of partitions add to the name of their table. */
 const PARTITION_SUFFIX = /^_(?:(?:p|y|part)?_?\d\w*|default)$/
+/** Different warnings of one ChangeCapture. Each is remembered, so that it comes once. */
+const MAX_CAPTURE_WARNINGS = 10_000
 
 /**
  * Turns Debezium's change events into events for a Sink. It accepts message values as JSON strings
@@ -472,7 +474,7 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
   }
 
   readonly #warnOnce = (message: string): void => {
-    if (this.#warned.has(message) || this.#warned.size >= limits.maxCaptureWarnings) return
+    if (this.#warned.has(message) || this.#warned.size >= MAX_CAPTURE_WARNINGS) return
     this.#warned.add(message)
     warnOnStream(this, `ChangeCapture: ${message}`)
   }

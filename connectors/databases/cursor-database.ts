@@ -7,7 +7,6 @@
 import { messageOf, messageWithCauses } from '../../engine/base/thrown.js'
 import { assertMethods } from '../../engine/checks/arguments.js'
 import { ConnectionError } from '../../engine/errors.js'
-import { intervals } from '../../engine/timing.js'
 
 export interface CursorOwner {
   /** The name of the pipeline. */
@@ -92,9 +91,11 @@ const NOT_CONNECTED = /^Connection terminated|^timeout (?:expired|exceeded)/
 /** The lock is needed because two processes that create the table at once would fail. */
 const CREATE = `SELECT pg_advisory_xact_lock(hashtext('millpond_cursors')); ${CURSOR_TABLE}`
 const HAS_TABLE = "SELECT FROM pg_class WHERE oid = to_regclass('millpond_cursors')"
+/** PostgreSQL ends the transaction of a database sink that has sent nothing for this long. */
+const IDLE_TRANSACTION_MS = 30_000
+
 /** Without the timeout, a stalled process would keep its locks and block the next owner. */
-const BEGIN =
-  `BEGIN; SET LOCAL idle_in_transaction_session_timeout = ${intervals.idleTransactionMs}`
+const BEGIN = `BEGIN; SET LOCAL idle_in_transaction_session_timeout = ${IDLE_TRANSACTION_MS}`
 const POSTGRES_CLAIM = `INSERT INTO millpond_cursors (name, owner, shard)
   SELECT $1, $2, shard FROM unnest($3::int[]) AS shard ORDER BY shard
   ON CONFLICT (name, shard) DO UPDATE SET owner = excluded.owner RETURNING cursor`

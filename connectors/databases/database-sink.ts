@@ -15,8 +15,6 @@ import { Semaphore } from '../../engine/async/concurrency.js'
 import { assertMethods, describe } from '../../engine/checks/arguments.js'
 import { assertFunction, assertString, knownOptions } from '../../engine/checks/options.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
-import { limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
 import { resetNoticeOf } from '../../pubsub/consumer/resets.js'
 import { ancestorsBy } from '../../pubsub/cursors.js'
 import { assertCounts, callBackAfter, isTemporary, Retries,
@@ -115,6 +113,14 @@ export class TakenOverError extends MillpondError {
 }
 
 /**
+ * A database sink that holds more items assumes that a step of its pipeline drops the checkpoint
+ * barriers.
+ */
+const MAX_ITEMS_WITHOUT_MARK = 2_000_000
+/** The time that a database sink aims at for one transaction, by default. */
+const TRANSACTION_MS = 1000
+
+/**
  * Writes items and their cursors to a database in one transaction. Use one Source per sink, and
  * start it at the stored cursors with `source.restore(sink.claim)`. The sink retries temporary
  * failures, and emits 'retry' with a RetryEvent each time.
@@ -137,7 +143,7 @@ export class DatabaseSink<T, Tx> extends Writable {
   constructor (database: CursorDatabase<Tx>, options: DatabaseSinkOptions<T, Tx>) {
     super({ objectMode: true })
     assertMethods('the database', database, ['claim', 'store'])
-    const { name, write, attempts, transactionMs = intervals.transactionMs } = knownOptions(
+    const { name, write, attempts, transactionMs = TRANSACTION_MS } = knownOptions(
       options,
       ['name', 'write', 'attempts', 'transactionMs'],
       'DatabaseSink'
@@ -172,7 +178,7 @@ export class DatabaseSink<T, Tx> extends Writable {
       return callBackAfter(this.#store(item), proceed)
     }
     this.counts.waiting = this.#items.push(item)
-    proceed(this.counts.waiting > limits.maxItemsWithoutMark ? this.#withoutMark() : null)
+    proceed(this.counts.waiting > MAX_ITEMS_WITHOUT_MARK ? this.#withoutMark() : null)
   }
 
   override _final (finish: StreamCallback): void {

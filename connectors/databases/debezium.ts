@@ -11,7 +11,6 @@ import { describe, isBytes, isPlainObject } from '../../engine/checks/arguments.
 import { isCount } from '../../engine/checks/decoded-values.js'
 import { ValueError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
 import { parseJson, readsBack } from '../files/values.js'
 
 /** The value of a message of Debezium, with or without `{ schema, payload }` around it. */
@@ -315,6 +314,9 @@ export interface Sequences {
   readonly row: number
 }
 
+/** A database change that is this much later than another one cannot precede it in the log. */
+const CHANGE_TIME_MARGIN_MS = 60_000
+
 export class LogPositions {
   /** The position of the latest snapshot, and how far the stream had come before it. */
   #snapshot = { position: -1, streamed: -1 }
@@ -377,7 +379,7 @@ export class LogPositions {
     const furthest = this.#furthest
     if (position >= furthest.position) {
       if (timeMs >= 0) this.#furthest = { position, timeMs: Math.max(timeMs, furthest.timeMs) }
-    } else if (timeMs > furthest.timeMs + intervals.changeTimeMarginMs) {
+    } else if (timeMs > furthest.timeMs + CHANGE_TIME_MARGIN_MS) {
       throw new ValueError(
         `the log of ${this.table} went back from ${furthest.position} to ${position}, as ` +
           'after a restore or failover, so old values would win. Load a snapshot into a new ' +

@@ -62,6 +62,9 @@ function unescaped (value: unknown, depth: number): unknown {
   )
 }
 
+/** Bytes of a line of an export: the largest entry, where JSON takes 16 bytes for each of it. */
+const MAX_EXPORT_LINE_BYTES = 4 * 1024 * 1024
+
 /**
  * Yields one item for each line. The cache validates the items.
  * @param file a path, or '-' for standard input; plain or gzip
@@ -75,12 +78,12 @@ export async function* readExport (
   const input = readBytes(file, process.stdin, onBytes)
   const notText = (line: number): string =>
     `${inputName(file)} is damaged: it is not UTF-8, in line ${line} or later`
-  for await (const lines of readLines(input, 'utf-8', limits.maxExportLineBytes, notText)) {
+  for await (const lines of readLines(input, 'utf-8', MAX_EXPORT_LINE_BYTES, notText)) {
     for (const { line, text } of lines) {
       let item: unknown
       try {
         if (text === undefined) {
-          throw new RangeError(`it has over ${limits.maxExportLineBytes} bytes`)
+          throw new RangeError(`it has over ${MAX_EXPORT_LINE_BYTES} bytes`)
         }
         item = unescaped(
           JSON.parse(verified(text)),

@@ -14,7 +14,6 @@ import type { Fields, Value } from '../../engine/base/values.js'
 import { describe, isPlainObject } from '../../engine/checks/arguments.js'
 import { assertBooleans, knownOptions } from '../../engine/checks/options.js'
 import { ConfigError } from '../../engine/errors.js'
-import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import { systemPorts } from '../../node/system.js'
@@ -113,6 +112,9 @@ export interface FileSinkOptions {
   readonly escapeFormulas?: boolean
 }
 
+/** Characters that a file sink buffers for one write. */
+const MAX_FILE_CHUNK_CHARACTERS = 64 * 1024
+
 /**
  * Writes plain objects, such as the records of a Source, to a file. It fails with the code
  * OUTPUT_UNWRITABLE.
@@ -167,7 +169,7 @@ export class FileSink extends Writable {
     this.#timer ??= systemPorts.timers.after(intervals.markEveryMs, () => {
       callBackAfter(this.#store(false), error => error && this.destroy(error))
     })
-    if (this.#text.length < limits.maxFileChunkCharacters) proceed()
+    if (this.#text.length < MAX_FILE_CHUNK_CHARACTERS) proceed()
     else callBackAfter(this.#store(false), proceed)
   }
 

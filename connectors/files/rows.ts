@@ -15,7 +15,6 @@ import { assertOneOf, assertString } from '../../engine/checks/options.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
 import { systemPorts } from '../../node/system.js'
 import { assertCounts } from '../common.js'
 import { InputError, inputName, readBytes, readLines, type Line } from './io.js'
@@ -289,6 +288,11 @@ interface Header {
   readonly columns: ReadonlyArray<{ column: string, index: number, isInferred: boolean }>
 }
 
+/** Characters at the start of a CSV that decide the types of its columns. They are held. */
+export const MAX_CSV_SAMPLE_CHARACTERS = 1024 * 1024
+/** If the rows of a CSV wait this long for their type sample, the user gets an explanation. */
+const CSV_SAMPLE_MS = 3000
+
 /** The sample ends by its size and never by time, so that a pipe gives the same rows as a file. */
 async function* csvRows (
   lines: AsyncIterable<readonly Line[]>,
@@ -300,7 +304,7 @@ async function* csvRows (
   let rowOf: ReturnType<typeof readerOf> | undefined
   /** Set while the sample is being collected. */
   let notice: Timer | undefined
-  let leftInSample = limits.maxCsvSampleCharacters
+  let leftInSample = MAX_CSV_SAMPLE_CHARACTERS
   function* endSample (): Generator<FileRow> {
     if (header === undefined || notice === undefined) return
     notice.cancel()
@@ -317,7 +321,7 @@ async function* csvRows (
           if (inferred.length === 0) leftInSample = 0
           const why = 'the rows wait for the first MiB or the end of the input, which decides ' +
             `their types. To start at once, give --types for ${shortened(inferred.join(', '), 400)}`
-          notice = systemPorts.timers.after(intervals.csvSampleMs, () => input.warn(why))
+          notice = systemPorts.timers.after(CSV_SAMPLE_MS, () => input.warn(why))
         } else if (repeats(header, record)) continue
         else if (rowOf !== undefined) yield rowOf(record)
         else {
@@ -341,6 +345,9 @@ function repeats ({ names }: Header, record: CsvRecord): boolean {
     names.every((name, i) => name === (record.cells[i] ?? ''))
 }
 
+/** Columns of a CSV: as many as a spreadsheet has. */
+const MAX_CSV_COLUMNS = 16_384
+
 /** @throws ConfigError if the header cannot be used, or lacks a column that is named */
 function headerOf (header: CsvRecord, options: ReadOptions, { name, warn }: CsvInput): Header {
   const { key, at, fields, types = {} } = options
@@ -351,7 +358,7 @@ function headerOf (header: CsvRecord, options: ReadOptions, { name, warn }: CsvI
     '. If that line is a title, give --header-line. For another delimiter, give --delimiter'
   if ('problem' in header) return refuse(`cannot be read: ${header.problem}${flags}`)
   const names = header.cells.map(cell => cell ?? '')
-  if (names.length > limits.maxCsvColumns) refuse(`has over ${limits.maxCsvColumns} columns`)
+  if (names.length > MAX_CSV_COLUMNS) refuse(`has over ${MAX_CSV_COLUMNS} columns`)
   if (names.join().includes('\0')) refuse('has NUL characters: for UTF-16 give --encoding utf-16le')
   const indexes = new Map<string, number>()
   for (const [index, column] of names.entries()) {
@@ -458,7 +465,7 @@ async function* ndjsonRows (
   )
   const noteType = (name: string, type: string): void => {
     const first = seen.get(name)
-    if (first === undefined && seen.size < limits.maxCsvColumns) seen.set(name, type)
+    if (first === undefined && seen.size < MAX_CSV_COLUMNS) seen.set(name, type)
     if (!first || first === type || name === options.key || options.types?.[name]) return
     if (options.fields?.includes(name) === false) return
     seen.set(name, null)

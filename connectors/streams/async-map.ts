@@ -178,6 +178,10 @@ export interface ByQueryOptions<In, Out> extends AttemptOptions<In> {
 }
 
 const SHARED = [...ORDER_OPTIONS, 'map', 'timeoutMs', 'attempts', 'backoffMs'] as const
+/**
+ * The default timeout of a request, or of one attempt of an AsyncMap. A failover fits within it.
+ */
+export const LOOKUP_TIMEOUT_MS = 10_000
 
 /** @throws TypeError, ConfigError */
 function checkMapOptions<In, Out> (given: ByKeyOptions<In, Out> | ByQueryOptions<In, Out>) {
@@ -189,7 +193,7 @@ function checkMapOptions<In, Out> (given: ByKeyOptions<In, Out> | ByQueryOptions
     isQuery ? 'an AsyncMap with where' : 'AsyncMap'
   )
   const { key = null, where, map = null, load, ttlMs, miss = 'null', limit = 100 } = options
-  const { timeoutMs = intervals.lookupTimeoutMs, attempts = 3 } = options
+  const { timeoutMs = LOOKUP_TIMEOUT_MS, attempts = 3 } = options
   const { backoffMs: firstMs = 100 } = options
   assertFunctions({ ...isQuery ? { where } : { key }, map, load })
   assertCounts({ timeoutMs, attempts, backoffMs: firstMs, limit })

@@ -13,7 +13,6 @@ import { ClosedError, MillpondError, ValueError } from '../../engine/errors.js'
 import type { Element } from '../../engine/fields/set.js'
 import { limits } from '../../engine/limits.js'
 import { checkedRow, fieldsIn, NO_ROW, sizeOfRow, type Row } from '../../engine/row/row.js'
-import { intervals } from '../../engine/timing.js'
 import { MAX_OFFSET_OF_PUT } from '../../engine/write/write.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { PutParts } from '../../node/cache/internals.js'
@@ -132,12 +131,18 @@ export function checkEvent (event: SinkEvent, parts: PutParts, times: CopyTimes)
 }
 
 /**
+ * If a sink's event is further in the future, the event itself is wrong. No clock skew or time
+ * zone explains it.
+ */
+const FAR_AHEAD_MS = 86_400_000
+
+/**
  * A time that is only a little ahead may come from a wrong clock, so it must not be skipped as a
  * bad event.
  */
 function assertNotFarAhead (at: unknown, { ports }: PutParts): void {
   const atMs = at instanceof Date ? at.getTime() : at
-  if (typeof atMs !== 'number' || !(atMs > ports.clock.wallMs() + intervals.farAheadMs)) return
+  if (typeof atMs !== 'number' || !(atMs > ports.clock.wallMs() + FAR_AHEAD_MS)) return
   throw new ValueError(`the time of an event is more than a day in the future: ${describe(at)}`)
 }
 
@@ -252,6 +257,9 @@ function sendCopied (cache: Cache, event: CopiedEvent, given: PutOptions): Promi
  * recent key is remembered, and no copy gets an earlier time.
  */
 
+/** Keys whose last time a sink remembers while it copies a cache. It may keep twice as many. */
+const MAX_COPY_TIMES = 65_536
+
 export class CopyTimes {
   #recent = new Map<string, number>()
   #older = new Map<string, number>()
@@ -264,7 +272,7 @@ export class CopyTimes {
     if (at === undefined && version === 0) return undefined
     const last = this.#recent.get(key) ?? this.#older.get(key) ?? 0
     const next = Math.max(at ?? version / VERSION_UNITS_PER_MS, last)
-    if (this.#recent.size >= limits.maxCopyTimes) {
+    if (this.#recent.size >= MAX_COPY_TIMES) {
       this.#older = this.#recent
       this.#recent = new Map()
     }

@@ -25,13 +25,14 @@ import { ClosedError, ConfigError, MillpondError, ValueError } from '../../engin
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { fieldsIn } from '../../engine/row/row.js'
-import { intervals } from '../../engine/timing.js'
+import { TURN_BUDGET_MS } from '../../engine/time-slices.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { putPartsOf, type PutParts } from '../../node/cache/internals.js'
 import type { Schema } from '../../node/cache/schema.js'
 import { checkPosition, IS_RETRIED, type IsRetried, type PutOptions,
   type RetriedOptions } from '../../node/cache/write-arguments.js'
 import type { DeadLetters } from '../../pubsub/consumer/handle.js'
+import { MIN_WRITE_RETRY_MS } from '../../replication/writes/outgoing-write.js'
 import { partsOfCache, Retries, type StreamCallback } from '../common.js'
 import { timeReader, type TimeOptions } from '../files/time-formats.js'
 import { Mark, UnalignedMark } from '../mark.js'
@@ -233,6 +234,17 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
   readonly columns?: SinkColumns
 }
 
+/**
+ * The default number of events that a sink buffers under overload: about a second of a fast
+ * stream.
+ */
+const MAX_WAITING_EVENTS = 131_072
+/**
+ * The default for the bytes that a sink has in flight. They pass a link of 1 MB/s within one
+ * attempt.
+ */
+export const MAX_EVENT_BYTES_IN_FLIGHT = 2 * 1024 * 1024
+
 /** The options of `put` are validated by the cache. @throws TypeError, ConfigError */
 function checkSinkOptions (options: SinkOptions) {
   const given = knownOptions(options, ['ack', 'timeoutMs', 'ttlMs', 'ifForgotten', 'overload',
@@ -240,7 +252,7 @@ function checkSinkOptions (options: SinkOptions) {
   const {
     overload = 'wait',
     maxInFlight = limits.maxUnconfirmedRows,
-    maxWaiting = overload === 'coalesce' ? limits.maxWaitingEvents : 1,
+    maxWaiting = overload === 'coalesce' ? MAX_WAITING_EVENTS : 1,
     onFailed: choice = 'fail',
     columns,
     attempts,
@@ -255,7 +267,7 @@ function checkSinkOptions (options: SinkOptions) {
   assertInteger('maxInFlight', maxInFlight, 1)
   assertInteger('maxWaiting', maxWaiting, 1)
   const [onFailed, eventOf] = [onFailedOf(choice), columns && eventsByColumns(columns)]
-  const maxBytesInFlight = given.maxInFlight === undefined ? limits.maxEventBytesInFlight : Infinity
+  const maxBytesInFlight = given.maxInFlight === undefined ? MAX_EVENT_BYTES_IN_FLIGHT : Infinity
   return { overload, maxInFlight, maxBytesInFlight, maxWaiting, attempts, onFailed, eventOf, ofPut }
 }
 
@@ -272,6 +284,12 @@ export type SinkCounts = Readonly<
 
 /** A barrier that `flush` writes into the stream, like a mark. */
 const FLUSH = Object.freeze({})
+/**
+ * Bytes of the keys and values of buffered events, which may be a thousand times as large as usual.
+ */
+const MAX_WAITING_EVENT_BYTES = 64 * 1024 * 1024
+/** Marks of a bridge that wait in its sink. They bound the messages that are unacknowledged. */
+export const MAX_UNALIGNED_MARKS = 8
 
 /**
  * A Writable that writes SinkEvents to a cache, and commits Marks. Do not modify an event before
@@ -321,7 +339,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
     this.#cache = cache
     this.#parts = parts
     this.#options = checkSinkOptions(options)
-    this.#sliceEndsMs = parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
+    this.#sliceEndsMs = parts.ports.clock.monotonicMs() + TURN_BUDGET_MS
     void cache.putMany([], this.#options.ofPut) // validates the options of the later puts
     this.#retries = new Retries(this, `a Sink of cache ${cache.name}`, this.#options.attempts)
     this.#sent = new SentEvents({
@@ -403,8 +421,8 @@ export class Sink<S extends Schema = Schema> extends Writable {
     const { maxWaiting, maxInFlight } = this.#options
     return this.#end !== undefined || this.#barrier !== undefined ||
       this.#openFailureHandlers >= maxInFlight ||
-      this.#unaligned.length >= limits.maxUnalignedMarks ||
-      this.#waiting.size >= maxWaiting || this.#waiting.bytes >= limits.maxWaitingEventBytes
+      this.#unaligned.length >= MAX_UNALIGNED_MARKS ||
+      this.#waiting.size >= maxWaiting || this.#waiting.bytes >= MAX_WAITING_EVENT_BYTES
   }
 
   #take (checked: CheckedEvent): void {
@@ -427,7 +445,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
     if (!sent.accepts(event)) return false
     if (this.#parts.isWindowFull()) {
       // poll, because other writers may fill the whole window
-      this.#checkAfter(intervals.minWriteRetryMs)
+      this.#checkAfter(MIN_WRITE_RETRY_MS)
       return false
     }
     sent.add(event)
@@ -484,7 +502,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
   /** Sends queued events for one time slice, and resumes the stream if possible. */
   #proceed (): void {
     this.#checkTimer = undefined
-    this.#sliceEndsMs = this.#parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
+    this.#sliceEndsMs = this.#parts.ports.clock.monotonicMs() + TURN_BUDGET_MS
     this.#waiting.drain(event => !this.destroyed && !this.#isSliceOver && this.#put(event))
     if (this.#waiting.size > 0 && this.#isSliceOver) this.#checkAfter(0)
     // A source that ignores backpressure fills the stream's buffer, where the overload policy does

@@ -209,14 +209,22 @@ export interface SourceOptions extends Omit<ConsumeOptions, 'tellsCaughtUp'> {
   readonly attempts?: number
 }
 
+/**
+ * The default time that a Source waits for the commit of a checkpoint barrier. Slow targets need
+ * minutes.
+ */
+const MARK_TIMEOUT_MS = 600_000
+/** By default, a shard without a record for this long does not hold back the watermark. */
+const SHARD_QUIET_MS = 5000
+
 /** The options of `consume` are validated by the cache. @throws TypeError, ConfigError */
 function checkSourceOptions (options: SourceOptions) {
   const {
     markEveryMs = intervals.markEveryMs,
     markEveryRecords = limits.maxRecordsPerMark,
-    idleAfterMs = intervals.shardQuietMs,
+    idleAfterMs = SHARD_QUIET_MS,
     latenessMs = 0,
-    markTimeoutMs = intervals.markTimeoutMs,
+    markTimeoutMs = MARK_TIMEOUT_MS,
     attempts,
     ...consuming
   } = knownOptions(

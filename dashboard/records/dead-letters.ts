@@ -9,7 +9,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Fields } from '../../engine/base/values.js'
 import { UnavailableError } from '../../engine/errors.js'
-import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { fetchMembers, pausedShardsOf } from '../../pubsub/admin/consumer-groups.js'
@@ -19,7 +18,7 @@ import { deleteDeadLetter } from '../../pubsub/consumer/handle.js'
 import { coordinatorsOf } from '../../pubsub/consumer/member.js'
 import type { FoundRecord } from '../../pubsub/protocol/codecs.js'
 import { RefusedRequest } from '../http.js'
-import { readersOf } from './records.js'
+import { readersOf, MAX_DASHBOARD_VALUE_CHARS } from './records.js'
 
 const CHECK_MS = 200
 
@@ -60,7 +59,7 @@ export function isLetterOf ({ cache, group }: LetterOwner, fields: Fields): bool
 
 /** @param record one that satisfies isLetterOf */
 export function listedLetter ({ key, version, fields }: FoundRecord): ListedLetter {
-  const reason = (fields['reason'] as string).slice(0, limits.maxDashboardValueChars)
+  const reason = (fields['reason'] as string).slice(0, MAX_DASHBOARD_VALUE_CHARS)
   const isDelete = fields['deleted'] as boolean
   return { key, version, reason, attempts: fields['attempts'] as number, isDelete }
 }
@@ -106,6 +105,9 @@ export async function discardLetter (letters: Cache, seen: SeenLetter): Promise<
   await deleteDeadLetter(letters, seen.key, seen.version)
 }
 
+/** How long a dashboard waits for the outcome of a replay. The default retries take 1.5 s. */
+const DASHBOARD_REPLAY_WAIT_MS = 5000
+
 /**
  * Makes the group handle the key again, and waits a few seconds for the outcome.
  * @throws RefusedRequest if no consumer can take it, or there is no record to deliver; the errors
@@ -119,7 +121,7 @@ export async function replayLetter (
   const { version, isDelete } = await readUnchanged(letters, seen)
   const askedMs = performance.now()
   await requestReplay(cache, letters.name, seen, { version, isDelete })
-  while (performance.now() - askedMs < intervals.dashboardReplayWaitMs) {
+  while (performance.now() - askedMs < DASHBOARD_REPLAY_WAIT_MS) {
     await sleep(CHECK_MS, undefined, { ref: false })
     const letter = await readLetter(letters, seen)
     if (letter === undefined) return { outcome: 'handled' }

@@ -56,11 +56,16 @@ function textOfValue (value: Value, mostChars: number): string {
   return text
 }
 
+/** Fields of a record that a dashboard shows. A list of records has a tenth of them. */
+const MAX_DASHBOARD_FIELDS = 200
+/** Characters of a value that a dashboard shows. A list of records has a tenth of them. */
+export const MAX_DASHBOARD_VALUE_CHARS = 1000
+
 /** For a line in a list: a tenth of the fields and characters that one record may show. */
 function briefFields (fields: Fields): ShownFields {
   const names = Object.keys(fields).sort()
-  const shown = names.slice(0, limits.maxDashboardFields / 10)
-  const maxChars = limits.maxDashboardValueChars / 10
+  const shown = names.slice(0, MAX_DASHBOARD_FIELDS / 10)
+  const maxChars = MAX_DASHBOARD_VALUE_CHARS / 10
   return {
     fields: shown.map(name => [name, textOfValue(fields[name] as Value, maxChars)]),
     unlisted: names.length - shown.length
@@ -251,13 +256,13 @@ export async function detailsOf (
   const [entries, now] = [entriesOf(head), readers.ports.clock.wallMs() * 1000]
   const versions = (head && versionsIn(head, now)) ?? {}
   const all = Object.entries(versions).sort(([a], [b]) => a < b ? -1 : 1)
-  const shown = all.slice(0, limits.maxDashboardFields)
+  const shown = all.slice(0, MAX_DASHBOARD_FIELDS)
   const origins = originsOf(entries, shown.map(([name]) => name))
   const ids = new Set(origins.values().flatMap(({ writers }) => writers))
   const names = await writerNamesOf(node, cache, [...ids])
   const fields = shown.map(([name, { value, kind, version, expires }]): DetailedField => {
     const { writtenAt = 0, writers: its = [] } = origins.get(name) ?? {}
-    const text = textOfValue(value, limits.maxDashboardValueChars)
+    const text = textOfValue(value, MAX_DASHBOARD_VALUE_CHARS)
     const writers = [...new Set([...its].map(id => names.get(id) ?? null))]
       .sort((a, b) => String(a).localeCompare(String(b)))
     return { name, text, kind, version, writtenAt, expires, writers }
@@ -270,7 +275,7 @@ export async function detailsOf (
     group: topology.groupOf(shard),
     fields,
     unlisted: all.length - shown.length,
-    ended: endedFieldsOf(entries, versions, now).slice(0, limits.maxDashboardFields),
+    ended: endedFieldsOf(entries, versions, now).slice(0, MAX_DASHBOARD_FIELDS),
     clearedAt: entries.find(({ clears }) => clears)?.stamp,
     writtenAt: entries.reduce((latest, { writtenAt }) => Math.max(latest, writtenAt), 0)
   }

@@ -4,14 +4,13 @@
  * action, and its effects are details of that alert. The runbook in docs/monitoring.md gives the
  * same advice.
  */
-import { intervals } from '../../engine/timing.js'
 import type { MillpondEvent } from '../../node/events.js'
 import type { Health } from '../../node/observe/metrics.js'
 import type { AbsentNode, Alert, CacheView, ClusterView, PresentNode,
   Severity } from './cluster-view.js'
 import type { HistoryPoint } from './collectors.js'
-import { capitalized, counted, isDrainBlocked, listOfNames, named,
-  type NodeEvent } from './event-log.js'
+import { capitalized, counted, isDrainBlocked, listOfNames, named, DASHBOARD_SETTLE_MS,
+  DASHBOARD_RECENT_MS, type NodeEvent } from './event-log.js'
 
 /*
  * One alert covers all missing nodes: which they are, what that means for the data of each cache,
@@ -435,7 +434,7 @@ function drainAlert ({ name }: PresentNode): Alert {
 
 /** Whether something that failed at this time is explained by a failure that was seen. */
 const isAftermath = (atMs: number, { disruptedMs }: Evidence): boolean =>
-  atMs < disruptedMs + intervals.dashboardSettleMs
+  atMs < disruptedMs + DASHBOARD_SETTLE_MS
 
 function* groupAlerts ({ name, consumers }: CacheView, evidence: Evidence): Generator<Alert> {
   const { value, failure, ageMs = 0 } = consumers ?? {}
@@ -453,14 +452,16 @@ function* groupAlerts ({ name, consumers }: CacheView, evidence: Evidence): Gene
   }
 }
 
+/** How long a loss, damage or a conflict is shown. The alert rules use the same time. */
+const DASHBOARD_LASTING_MS = 3_600_000
+
 function* eventAlerts (evidence: Evidence, hasDamageAlert: boolean): Generator<Alert> {
   const { atMs, events, history } = evidence
   const byRule = new Map<Rule, string>()
   for (const { type, text, lastMs } of events) {
-    const isRecent = atMs - lastMs < intervals.dashboardRecentMs && !isAftermath(lastMs, evidence)
-    const rule =
-      (atMs - lastMs < intervals.dashboardLastingMs ? LASTING_EVENTS[type] : undefined) ??
-        (isRecent ? PASSING_EVENTS[type] : undefined)
+    const isRecent = atMs - lastMs < DASHBOARD_RECENT_MS && !isAftermath(lastMs, evidence)
+    const rule = (atMs - lastMs < DASHBOARD_LASTING_MS ? LASTING_EVENTS[type] : undefined) ??
+      (isRecent ? PASSING_EVENTS[type] : undefined)
     if (rule !== undefined) byRule.set(rule, text)
   }
   if (hasDamageAlert) byRule.delete('MillpondStoreDamaged')
@@ -493,7 +494,7 @@ export class DataLosses {
   update (nodes: readonly PresentNode[], nowMs: number): Set<string> {
     this.#losses = new Map(nodes.map(node => [node.incarnation, this.#lossesOf(node, nowMs)]))
     const recent = [...this.#losses.values()].flat()
-      .filter(({ seenMs }) => nowMs - seenMs < intervals.dashboardLastingMs)
+      .filter(({ seenMs }) => nowMs - seenMs < DASHBOARD_LASTING_MS)
     return new Set(recent.map(({ cache }) => cache))
   }
 

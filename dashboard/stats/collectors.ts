@@ -217,6 +217,8 @@ export class SharedPoll<T> {
  * many entries, so that counting takes the same small share of its time at any size.
  */
 const ENTRIES_PER_MS_OF_AGE = 30
+/** The oldest count of records that a dashboard accepts, from a node with millions of them. */
+export const DASHBOARD_MAX_COUNT_AGE_MS = 120_000
 
 export class NodeStatuses {
   /** By name and incarnation: a node that has restarted must not show its old status. */
@@ -247,7 +249,7 @@ export class NodeStatuses {
       const status = await this.node.statusOf(name, { maxCountAgeMs })
       const entries = Object.values(status.caches).reduce((sum, it) => sum + it.liveEntries, 0)
       maxCountAgeMs = Math.min(
-        intervals.dashboardMaxCountAgeMs,
+        DASHBOARD_MAX_COUNT_AGE_MS,
         Math.max(intervals.dashboardTickMs, Math.round(entries / ENTRIES_PER_MS_OF_AGE))
       )
       return status
@@ -269,9 +271,17 @@ export interface ListedGroups {
   readonly unlisted: number
 }
 
+/**
+ * The pause after a measurement of lag is this many times its duration. That is less than for the
+ * metrics, because a person waits for these, and they stop when the page is closed.
+ */
+const LAG_PAUSE_FACTOR = 9
+/** Points of the fine history of a dashboard, and of the lag of one consumer group. */
+export const MAX_RECENT_POINTS = 300
+
 export class GroupLags {
   readonly #poll: SharedPoll<ListedGroups>
-  /** By group, the last limits.maxRecentPoints polls. */
+  /** By group, the last MAX_RECENT_POINTS polls. */
   #histories = new Map<string, readonly LagPoint[]>()
   /** It remembers earlier polls, for the trend. */
   #monitor: AsyncGenerator<MonitoredGroup[], void, undefined> | undefined
@@ -284,7 +294,7 @@ export class GroupLags {
     private readonly limits: Limits
   ) {
     const pauseMs = (tookMs: number): number =>
-      Math.max(intervals.dashboardPollMs, tookMs * limits.dashboardRestFactor)
+      Math.max(intervals.dashboardPollMs, tookMs * LAG_PAUSE_FACTOR)
     this.#poll = new SharedPoll(clock, () => this.#next(), pauseMs)
   }
 
@@ -314,7 +324,7 @@ export class GroupLags {
   }
 
   async #next (): Promise<ListedGroups> {
-    const { maxStatusItems, maxRecentPoints } = this.limits
+    const { maxStatusItems } = this.limits
     const monitor = this.#monitor ?? this.cache.monitorGroups({ everyMs: 1 })
     const earlier = new Map(this.#changes)
     this.#monitor = undefined // a generator that throws has ended
@@ -329,7 +339,7 @@ export class GroupLags {
     const atMs = Math.round(this.clock.wallMs())
     this.#histories = new Map(groups.map(({ name, lag }) => {
       const point: LagPoint = [atMs, lag.keys, lag.ageMs]
-      return [name, [...this.historyOf(name), point].slice(-maxRecentPoints)]
+      return [name, [...this.historyOf(name), point].slice(-MAX_RECENT_POINTS)]
     }))
     return { groups, unlisted: value.length - groups.length }
   }

@@ -9,7 +9,6 @@
 import { errorCodeOf } from '../../engine/base/thrown.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
 import { MERGE } from '../../engine/topology/topology.js'
 import type { MillpondEvent } from '../../node/events.js'
 import { levelOf } from '../../node/observe/logger.js'
@@ -147,6 +146,9 @@ export interface NodeEvent extends LoggedEvent {
 
 const TONES: Partial<Record<string, Severity>> = { error: 'critical', warn: 'warning' }
 
+/** How long a dashboard shows a failure after its last event. */
+export const DASHBOARD_RECENT_MS = 60_000
+
 export class EventLog {
   readonly #ofCluster: LoggedEvent[] = []
   readonly #ofNode: Array<NodeEvent & { count: number, lastMs: number }> = []
@@ -163,7 +165,7 @@ export class EventLog {
     if (text === undefined) return
     const [all, atMs] = [this.#ofNode, Math.round(this.clock.wallMs())]
     const same = all.findLast(it => it.text === text)
-    if (same !== undefined && atMs - same.lastMs < intervals.dashboardRecentMs) {
+    if (same !== undefined && atMs - same.lastMs < DASHBOARD_RECENT_MS) {
       same.count++
       same.lastMs = atMs
       return
@@ -196,6 +198,9 @@ interface KnownNode {
   /** When it last had memory pressure. Cleared once the pressure has ended. */
   readonly pressedMs?: number | undefined
 }
+
+/** A dashboard attributes failures within this time after an incident to that incident. */
+export const DASHBOARD_SETTLE_MS = 10_000
 
 export class ClusterEvents {
   /** When a failure was last seen that may have made calls fail. By the wall clock. */
@@ -272,7 +277,7 @@ export class ClusterEvents {
     if (node.isMemoryPressed) {
       if (pressedMs === undefined) this.log.add('warning', `Node ${name} is short of memory`)
       pressedMs = nowMs
-    } else if (pressedMs !== undefined && nowMs - pressedMs > intervals.dashboardSettleMs) {
+    } else if (pressedMs !== undefined && nowMs - pressedMs > DASHBOARD_SETTLE_MS) {
       this.log.add('good', `Node ${name} has enough memory again`)
       pressedMs = undefined
     }
@@ -337,7 +342,7 @@ export class Operations {
     this.#updateDrains(view, live.atMs)
     for (const [name, cache] of live.caches) this.#updateResharding(name, cache, live.atMs)
     for (const [name, { endedMs = Infinity }] of this.#reshardings) {
-      const isOld = live.atMs - endedMs > intervals.dashboardRecentMs
+      const isOld = live.atMs - endedMs > DASHBOARD_RECENT_MS
       if (isOld || !live.caches.has(name)) this.#reshardings.delete(name)
     }
     this.#histories = new Map(

@@ -3,7 +3,7 @@
  * they also run in simulated time.
  */
 import type { Clock, Ports, Timer, Timers } from '../ports.js'
-import { intervals, lingerMs } from '../timing.js'
+import { intervals } from '../timing.js'
 
 export function pause (timers: Timers, forMs: number): Promise<void> {
   return new Promise(resolve => {
@@ -143,6 +143,22 @@ export class Deadlines {
  * interval. Timers count whole milliseconds, so the fraction of a pause is carried over to the next
  * one.
  */
+
+/** A message with this many items is followed by a linger of the whole interval (lingerMs). */
+const LARGE_BATCH_ITEMS = 128
+/** Fewer items count as this many, so that an interval has at most 16 messages. */
+const SMALL_BATCH_ITEMS = 8
+/**
+ * The most by which a small batch shortens the linger, since a long interval was set in order to
+ * save messages.
+ */
+const MAX_PAUSE_CUT_MS = 10
+
+/** The linger time after a batch of `count` items was sent (engine/async/timers.ts). */
+function lingerMs (intervalMs: number, count: number): number {
+  const share = Math.min(1, Math.max(SMALL_BATCH_ITEMS, count) / LARGE_BATCH_ITEMS)
+  return intervalMs - Math.min(intervalMs, MAX_PAUSE_CUT_MS) * (1 - share)
+}
 
 export class Linger {
   readonly #ports: Pick<Ports, 'clock' | 'timers'>

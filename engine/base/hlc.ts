@@ -23,7 +23,6 @@ import { describe } from '../checks/arguments.js'
 import { elapsedWithSuspendMs, type Clock } from '../ports.js'
 import { FutureVersionError } from '../errors.js'
 import type { Limits } from '../limits.js'
-import { intervals } from '../timing.js'
 
 export const VERSION_UNITS_PER_MS = 1000
 /** The latest time that a Date can represent, in the year 275760. */
@@ -39,6 +38,9 @@ export interface SharedTime {
   readonly owner: string
   readonly name: string
 }
+
+/** The furthest that `latest` reaches back, for writers that receive the cluster time late. */
+const SLOWEST_LINK_MS = 1000
 
 export class HybridClock {
   readonly #clock: Clock
@@ -119,7 +121,7 @@ export class HybridClock {
 
   #earliestNow (): number {
     const now = this.now()
-    const earliest = now - intervals.slowestLinkMs * VERSION_UNITS_PER_MS
+    const earliest = now - SLOWEST_LINK_MS * VERSION_UNITS_PER_MS
     return Math.max(earliest, Math.min(now, this.#own()))
   }
 

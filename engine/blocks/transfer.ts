@@ -171,6 +171,11 @@ export type TransferRestartReason =
   | 'accepted more writes than fit into one reply'
   | 'accepts writes as fast as it sends them'
 
+/**
+ * Passes in a row in which a transfer does not catch up with the writers. Fewer may be a burst.
+ */
+const MAX_PASSES_BEHIND = 4
+
 export class IncomingDiff implements TransferPosition {
   readonly since: StateVector
   readonly reached = new Map<number, number>()
@@ -251,7 +256,7 @@ export class IncomingDiff implements TransferPosition {
     this.#stalledPasses = passBytes > this.#lastPassBytes * MOST_PASS_SHARE
       ? this.#stalledPasses + 1
       : 0
-    if (this.#stalledPasses >= this.#limits.maxVainPasses) {
+    if (this.#stalledPasses >= MAX_PASSES_BEHIND) {
       return 'accepts writes as fast as it sends them'
     }
     this.#lastPassBytes = passBytes

@@ -92,6 +92,12 @@ function smallestEnded ({ log }: Shard, ended: StateVector, limits: Limits): Unc
   )
 }
 
+/**
+ * Entries that the rewritten entries of one delta are compared with. A set element may have one
+ * per incarnation.
+ */
+const MAX_COMPACTION_COMPARISONS = 4096
+
 /** Takes from `incarnations` as many entries as a replica can merge in a short time slice. */
 function nextOriginals (
   { log, index }: Shard,
@@ -107,7 +113,7 @@ function nextOriginals (
       bytes += mostBytesOf(entry, shapes)
       comparisons += entriesConflictingWith(index, entry).length
       isFull = originals.length > 0 &&
-        (bytes > limits.maxBlockBytes || comparisons > limits.maxTakeoverMeetings)
+        (bytes > limits.maxBlockBytes || comparisons > MAX_COMPACTION_COMPARISONS)
       if (isFull) left.from = entry.clock
       else originals.push(entry)
       return !isFull

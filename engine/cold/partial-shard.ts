@@ -109,7 +109,7 @@ export class DamageError extends StoreError {
  * Up to this stored size, one partial shard may read all blocks of a shard, even half-empty ones.
  */
 export function mostBytesForAnyKeys (limits: Limits): number {
-  return KEY_READ_FACTOR * limits.maxBlockLooksPerPage * limits.maxColdBlockBytes / 2
+  return KEY_READ_FACTOR * limits.maxBlockReadsPerPage * limits.maxColdBlockBytes / 2
 }
 
 /** @throws DamageError, StoreError */
@@ -168,7 +168,7 @@ class BlockReads {
     const page = await this.#once(directory.length + pageOfKey(key, keyPages))
     const entries = await this.#source.inTurn(() => entriesInPage(page, key))
     if (entries.length > limits.maxExcerptItems) return false
-    const mostReads = this.looks + limits.maxBlockLooksPerPage
+    const mostReads = this.looks + limits.maxBlockReadsPerPage
     for (const entry of entries) {
       const index = directory.findLastIndex(({ entriesBefore }) => entriesBefore <= entry)
       const places = this.#places.get(index) ?? new Set()
@@ -181,11 +181,11 @@ class BlockReads {
 
   /** @returns false if the records are too many or too large for a partial shard */
   async wantAll (keys: readonly string[]): Promise<boolean> {
-    const { maxBlockLooksPerPage, maxExcerptItems } = this.#source.limits
+    const { maxBlockReadsPerPage, maxExcerptItems } = this.#source.limits
     if (keys.length > maxExcerptItems) return false
     for (const some of chunksOf(keys, KEYS_AT_ONCE)) {
       const fit = await Promise.all(some.map(key => this.want(key)))
-      if (fit.includes(false) || this.looks > KEY_READ_FACTOR * maxBlockLooksPerPage) return false
+      if (fit.includes(false) || this.looks > KEY_READ_FACTOR * maxBlockReadsPerPage) return false
     }
     return true
   }
@@ -514,7 +514,7 @@ export class SnapshotReader implements PartialShardSource {
 
   /**
    * Selects the first records that have an entry above `since`. Each incarnation gets its share of
-   * them, and at least one. The selection ends early after limits.maxBlockLooksPerPage reads.
+   * them, and at least one. The selection ends early after limits.maxBlockReadsPerPage reads.
    * @param isForPeer if true, a record may lack entries that supersede nothing of the selected ones
    * @returns null if the records are too many or too large for a partial shard
    */
@@ -534,7 +534,7 @@ export class SnapshotReader implements PartialShardSource {
       const isFull = (): boolean =>
         records.size > before &&
         (records.size >= most * share ||
-          reads.looks >= this.#source.limits.maxBlockLooksPerPage * share)
+          reads.looks >= this.#source.limits.maxBlockReadsPerPage * share)
       walk: for await (const { entries, others } of this.#above(incarnation, since, reads)) {
         for (const entry of entries) {
           if (!records.has(entry.key) && isFull()) {

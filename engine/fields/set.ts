@@ -72,7 +72,13 @@ const REMOVAL_MEMORY = intervals.removalMemoryMs * VERSION_UNITS_PER_MS
 /** Sequence numbers of an incarnation are below this. Those of nearly all ids are not. */
 const MIN_ID_SEQUENCE = 2 ** 40
 const REMOVAL_MARGIN = intervals.removalMarginMs * VERSION_UNITS_PER_MS
-const MAX_RESTAMPED_AGE = intervals.maxAgeAnewMs * VERSION_UNITS_PER_MS
+/**
+ * The greatest age of an add with an id after it is restamped. It is well below removalMarginMs, so
+ * that the add is not too old again when it reaches its replica.
+ */
+const MAX_RESTAMPED_AGE_MS = 30_000
+
+const MAX_RESTAMPED_AGE = MAX_RESTAMPED_AGE_MS * VERSION_UNITS_PER_MS
 
 export const set: FieldKindDefinition<SetKind> = {
   codes: { add: [6], remove: [7] }, // codes 1 and 2 identified an add by the log of its replica

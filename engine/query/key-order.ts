@@ -70,6 +70,9 @@ export interface KeyPage {
   readonly looked: number
 }
 
+/** Replaces `maxQueryCandidates` if the keys are sorted, since more pages then cost little. */
+const MAX_ORDERED_CANDIDATES = 500
+
 export class KeyOrder {
   readonly #keys = new OrderedMap<undefined>()
   readonly #limits: Limits
@@ -117,13 +120,13 @@ export class KeyOrder {
    * @param most at least 1
    */
   page (after: string | null, most: number, isWanted: (key: string) => boolean): KeyPage {
-    const { maxKeysPerPage, maxOrderedCandidates } = this.#limits
+    const { maxKeysPerPage } = this.#limits
     const keys: string[] = []
     let [next, looked] = [after, 0]
     this.#unreadChanges = 0
     for (const key of this.#keys.keysFrom(after ?? '') as Iterable<string>) {
       if (key === after) continue
-      const isFull = keys.length >= Math.min(most, maxOrderedCandidates)
+      const isFull = keys.length >= Math.min(most, MAX_ORDERED_CANDIDATES)
       if (isFull || looked >= maxKeysPerPage) return { keys, next, looked }
       if (isWanted(key)) keys.push(key)
       next = key

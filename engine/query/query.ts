@@ -60,6 +60,8 @@ interface Containment {
 }
 
 const OPERATORS = ['eq', 'in', 'lt', 'lte', 'gt', 'gte', 'contains']
+/** Fields one query has conditions on: each is checked for every candidate. */
+export const MAX_QUERY_CONDITIONS = 32
 
 /** @throws TypeError, QueryError, LimitError, ValueError, which name the unusable part */
 export function parseWhere (where: unknown, limits: Limits): Condition[] {
@@ -74,9 +76,9 @@ export function parseWhere (where: unknown, limits: Limits): Condition[] {
   if (fields.length === 0) {
     throw new QueryError('a query needs at least one condition; to read everything use scan')
   }
-  if (fields.length > limits.maxQueryConditions) {
+  if (fields.length > MAX_QUERY_CONDITIONS) {
     throw new LimitError(
-      `a query on ${fields.length} fields, at most ${limits.maxQueryConditions} are allowed`
+      `a query on ${fields.length} fields, at most ${MAX_QUERY_CONDITIONS} are allowed`
     )
   }
   let bytes = 0
@@ -124,9 +126,9 @@ function parseCondition (
       )
     }
     const elements = Array.isArray(given) ? parseList(path, given, limits) : [given]
-    if (elements.length > limits.maxQueryConditions) {
+    if (elements.length > MAX_QUERY_CONDITIONS) {
       throw new LimitError(
-        `${path} lists ${elements.length} values, at most ${limits.maxQueryConditions} are allowed`
+        `${path} lists ${elements.length} values, at most ${MAX_QUERY_CONDITIONS} are allowed`
       )
     }
     return elements.map(element => ({ field, element: scalar(path, element) }))

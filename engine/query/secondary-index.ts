@@ -5,7 +5,7 @@
  * a record that has just expired or changed is never returned for its old value.
  *
  * Updates are lazy. `touch` only notes a key, which is reindexed at the next query or once
- * limits.maxUnindexedKeys keys are waiting. A hot key thus costs one index update.
+ * MAX_UNINDEXED_KEYS keys are waiting. A hot key thus costs one index update.
  *
  * Results are in key order, the only order that is the same on another replica, where a reader may
  * continue. The index does not have that order. So each page goes through the keys of all
@@ -235,6 +235,12 @@ export interface QueryPage {
   readonly bytes: number
 }
 
+/**
+ * Changed keys whose index update is deferred. A key that is written repeatedly meanwhile costs
+ * one update. A query first updates all of them, which takes a few milliseconds.
+ */
+export const MAX_UNINDEXED_KEYS = 256
+
 export class SecondaryIndexes {
   readonly declaration: IndexDeclaration
   readonly #limits: Limits
@@ -267,7 +273,7 @@ export class SecondaryIndexes {
   /** Notes that the record may have changed. */
   touch (key: string): void {
     this.#touched.add(key)
-    if (this.#touched.size >= this.#limits.maxUnindexedKeys) this.refresh()
+    if (this.#touched.size >= MAX_UNINDEXED_KEYS) this.refresh()
   }
 
   /**

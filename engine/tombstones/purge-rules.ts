@@ -16,9 +16,14 @@ import type { Entry } from '../record/entry.js'
 import { fieldStatesOf, statesOfPart, type Index } from '../record/record.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import type { StateVector } from '../base/state-vector.js'
-import { intervals } from '../timing.js'
 
-const CLOCK_MARGIN = intervals.clockMarginMs * VERSION_UNITS_PER_MS
+/**
+ * How far the cluster time may go back. A field that expires within this time may already have
+ * expired once, in which case its tombstone is that old.
+ */
+const CLOCK_MARGIN_MS = 60_000
+
+const CLOCK_MARGIN = CLOCK_MARGIN_MS * VERSION_UNITS_PER_MS
 
 export interface CollectOptions {
   /** The entries that every replica and every consumer group has seen. */

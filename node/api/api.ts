@@ -19,7 +19,7 @@ import { runInSlices, timeSlicerOf } from '../../engine/time-slices.js'
 import { intervals } from '../../engine/timing.js'
 import { isRetryable } from '../../pubsub/client/request-client.js'
 import { commitsOf } from '../../pubsub/consumer/commits.js'
-import { moveGroupBack } from '../../pubsub/consumer/member.js'
+import { moveGroupBack, COMMIT_RETRY_MS } from '../../pubsub/consumer/member.js'
 import { checkGroup, type FixedAssignment } from '../../pubsub/consumer/options.js'
 import { ConsumerReport } from '../../pubsub/consumer/scope.js'
 import { checkTexts, cursorsSince, joinTexts, textOfCursors,
@@ -32,7 +32,7 @@ import { consumerPartsOf, putPartsOf, type ConsumerParts,
 import { DONE, RecordCalls } from './records.js'
 import { checkRequest, isConsumerOperation, operationsOf, type ConsumerOperation,
   type OperationName, type Operations, type RequestOf, type WriteItem } from './schemas.js'
-import { Session, type OpenWork, type SessionOptions } from './session.js'
+import { Session, API_COMMIT_MS, type OpenWork, type SessionOptions } from './session.js'
 import { errorBodyOf, errorReply, okReply, parseBody, type ApiReply } from './wire.js'
 
 export interface ApiRequest {
@@ -83,6 +83,11 @@ interface Token {
 
 const TOKEN =
   /^(\w{1,32})\.([\w-]{1,64})\.(\w{1,32})\.(\d{1,15})\.(\w+)(?:\.(\d{1,16})\.([\da-f]+))?$/
+
+/** How long a poll waits for changes by default. */
+const API_WAIT_MS = 1000
+/** How much longer than the call itself a node waits for the node that it forwarded it to. */
+const API_FORWARD_MS = 2000
 
 export class Api {
   readonly #options: ApiOptions
@@ -179,7 +184,7 @@ export class Api {
   }
 
   async #poll (call: GroupCall, poll: RequestOf<'poll'>): Promise<ApiReply> {
-    const { token: text, waitMs = intervals.apiWaitMs, cursors, ...options } = poll
+    const { token: text, waitMs = API_WAIT_MS, cursors, ...options } = poll
     const assignment = assignmentOf(call, options.placementGroups, cursors)
     if (typeof text !== 'string') {
       const session = this.#open(call, this.#drawId(), options, assignment)
@@ -255,7 +260,7 @@ export class Api {
     // After `extend` the client may go on working, so its work is not over yet.
     const isWorkOver = operation !== 'extend'
     if (this.#isElsewhere(token, call)) {
-      const callMs = operation === 'commit' ? intervals.apiCommitMs : 0
+      const callMs = operation === 'commit' ? API_COMMIT_MS : 0
       return await this.#forward(token, call, callMs).catch(async (error: unknown) => {
         if (isWorkOver) await redeliverSince(call, token.work)
         if (!(error instanceof NobodyListensError)) throw error
@@ -277,7 +282,7 @@ export class Api {
   }
 
   #forward ({ node }: Token, { request }: GroupCall, callMs: number): Promise<ApiReply> {
-    return this.#options.forward(node, request, callMs + intervals.apiForwardMs)
+    return this.#options.forward(node, request, callMs + API_FORWARD_MS)
   }
 
   #drawId (): string {
@@ -367,10 +372,10 @@ async function redeliverSince (call: GroupCall, work: OpenWork | undefined): Pro
           return new ConsumerReport(readers, consumerGroup).commitFailed(shards, error)
         }
       }
-      await pause(ports.timers, intervals.commitRetryMs)
+      await pause(ports.timers, COMMIT_RETRY_MS)
     }
   })
-  await settledWithin(moving, ports.timers, intervals.apiForwardMs)
+  await settledWithin(moving, ports.timers, API_FORWARD_MS)
 }
 
 /* Explicit mode: the caller assigns the placement groups, and keeps the cursors. */
@@ -412,7 +417,7 @@ async function commitCursors (
   const { router: { cache, topology }, requests, limits } = readers
   const texts = checkTexts(Object.values(given), 'cursors', 'cursors')
   const cursors = await runInSlices(joinTexts(texts, { cache, topology }, limits), readers)
-  const call = requests.begin({ timeoutMs: intervals.apiCommitMs })
+  const call = requests.begin({ timeoutMs: API_COMMIT_MS })
   await commitsOf(readers, group, {}).write([...cursors ?? []], call)
   return DONE
 }

@@ -11,7 +11,6 @@ import { ServiceErrorCodeHeader, ServiceErrorHeader, Svcm, type Service } from '
 import { BadRequestError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports, Timer } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
 import type { HintPublisher } from '../../pubsub/hints.js'
 import type { NatsAccess, PlainMessage } from '../../replication/nats/nats-transport.js'
 import { apiSubjectsOf, mayAnswerOn, SERVICE_NAME,
@@ -36,10 +35,15 @@ const HEADER_BYTES = 512
 const MAX_HEADER_CHARS = 300
 /** The default queue group of ADR-32. */
 const QUEUE = 'q'
+/**
+ * Bytes of one request or reply of the public API, if `max_payload` of NATS allows that many.
+ * Each is parsed or built in one turn.
+ */
+const MAX_API_MESSAGE_BYTES = 8 * 1024 * 1024
 
 /** The most bytes of a request or reply on this connection. */
-export function maxApiBytes (nats: NatsAccess, limits: Limits): number {
-  return Math.min(nats.maxPayload - HEADER_BYTES, limits.maxApiMessageBytes)
+export function maxApiBytes (nats: NatsAccess): number {
+  return Math.min(nats.maxPayload - HEADER_BYTES, MAX_API_MESSAGE_BYTES)
 }
 
 /** @throws the errors of NatsAccess.request */
@@ -64,7 +68,7 @@ export function serveApi (nats: NatsAccess, host: ApiHost): () => void {
     limits,
     ports,
     caches: host.caches.map(({ cache }) => cache),
-    maxBytes: () => maxApiBytes(nats, limits),
+    maxBytes: () => maxApiBytes(nats),
     forward: (to, { cache, operation, group = '', body }, timeoutMs) =>
       requestApi(nats, subjects.forwarded(to, cache, operation, group), body, timeoutMs)
   })
@@ -206,6 +210,9 @@ class ServiceLink {
   }
 }
 
+/** Change notifications of the public API are collected for this long. */
+const API_NOTIFY_MS = 50
+
 /**
  * Publishes the placement groups that have changed on this node. Like hints, these may be lost.
  * @returns a function that stops it
@@ -228,7 +235,7 @@ function notifyOfChanges (
   }
   hints.onHint = shards => {
     for (const shard of shards) changed.add(router.topology.groupOf(shard))
-    timer ??= ports.timers.after(intervals.apiNotifyMs, publish)
+    timer ??= ports.timers.after(API_NOTIFY_MS, publish)
   }
   return () => {
     hints.onHint = undefined

@@ -122,6 +122,11 @@ function singleWrite (name: WriteName, summary: string) {
   return operation(summary, { ...WRITES[name], ...acknowledged })
 }
 
+/** The longest that a poll may wait for changes. */
+const MAX_API_WAIT_MS = 60_000
+/** The shortest lease of a member that uses the public API. A round trip must fit into it. */
+const MIN_API_LEASE_MS = 100
+
 export function operationsOf (limits: Limits) {
   const item = v.variant(
     'op',
@@ -164,8 +169,8 @@ export function operationsOf (limits: Limits) {
       'Wait for the next batch of changes',
       {
         token: v.nullish(token),
-        waitMs: optional(whole(0, intervals.maxApiWaitMs)),
-        leaseMs: optional(whole(intervals.minApiLeaseMs, intervals.maxMemberAwayMs)),
+        waitMs: optional(whole(0, MAX_API_WAIT_MS)),
+        leaseMs: optional(whole(MIN_API_LEASE_MS, intervals.maxMemberAwayMs)),
         from: optional(v.union([v.picklist(['earliest', 'latest']), v.number()])),
         filter: optional(
           anyObject('Any of prefix, keys, sample, where, unmatched, fields and changedOnly.')

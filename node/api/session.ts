@@ -66,6 +66,9 @@ interface Unsent {
   parts: number
 }
 
+/** The time that a node of the public API gives a commit. It covers the failure of a replica. */
+export const API_COMMIT_MS = 5000
+
 export class Session {
   readonly setup: SessionSetup
   isLapsed = false
@@ -252,7 +255,7 @@ export class Session {
     return this.#whileHeld(async () => {
       const last = this.#open.findLast(open => open.reply <= reply)
       if (last === undefined) return
-      await last.commit({ timeoutMs: intervals.apiCommitMs }).catch((error: unknown) => {
+      await last.commit({ timeoutMs: API_COMMIT_MS }).catch((error: unknown) => {
         if (errorCodeOf(error) !== 'SHARD_LOST') throw error
         throw new LeaseLostError('another member has taken over shards of this batch', 'maybe')
       })

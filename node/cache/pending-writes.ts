@@ -19,13 +19,15 @@ import { asError } from '../../engine/base/thrown.js'
 import { BusyError, MillpondError, OutcomeUnknownError, TimeoutError, WritesFailedError,
   type Changed, type FailedWrite } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import type { SlicerPorts, TimeSlicer } from '../../engine/time-slices.js'
+import { TURN_BUDGET_MS, type SlicerPorts, type TimeSlicer } from '../../engine/time-slices.js'
 import { intervals } from '../../engine/timing.js'
 import { countsTwice, hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
 import { isSameConcern } from '../../replication/deltas/write-concern.js'
 import { TAKEN } from '../../replication/writes/local-writes.js'
-import { sizeOf, type WriteCaller } from '../../replication/writes/outgoing-write.js'
+import { sizeOf, MIN_WRITE_RETRY_MS,
+  type WriteCaller } from '../../replication/writes/outgoing-write.js'
 import { CALL_BYTES, type ForwardOptions } from '../../replication/writes/write-forwarder.js'
+import { WRITE_WAIT_STEP_MS } from '../../replication/writes/write-sender.js'
 import { Restamps, type RecordClock } from '../../replication/writes/write-versions.js'
 import type { MillpondEvent, OnMillpondEvent } from '../events.js'
 import type { IsRetried } from './write-arguments.js'
@@ -179,9 +181,9 @@ export class WriteQueue {
     this.#hasProgress = false
     while (this.#first !== undefined) {
       const nowMs = clock.monotonicMs()
-      const isSliceOver = nowMs - beginMs >= intervals.turnBudgetMs
+      const isSliceOver = nowMs - beginMs >= TURN_BUDGET_MS
       if (isSliceOver || !this.#advance(this.#first, nowMs)) {
-        timers.after(isSliceOver ? 0 : intervals.minWriteRetryMs, () => this.#drain())
+        timers.after(isSliceOver ? 0 : MIN_WRITE_RETRY_MS, () => this.#drain())
         return
       }
     }
@@ -228,7 +230,7 @@ export class WriteQueue {
 
 /** Rounded, because only writes with the same timeout share a batch and a timer. */
 function timeoutOf (leftMs: number, { hasOwnTimeout, timeoutMs }: CallTerms): number {
-  const stepMs = intervals.writeWaitStepMs
+  const stepMs = WRITE_WAIT_STEP_MS
   if (!hasOwnTimeout) return Math.min(timeoutMs, Math.ceil(leftMs / stepMs) * stepMs)
   return Math.floor(leftMs < stepMs ? leftMs : leftMs - leftMs % stepMs)
 }

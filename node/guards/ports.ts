@@ -17,7 +17,6 @@
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import type { Clock, Ports, Random, Timer, Timers } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
 import { warn } from '../events.js'
 import { systemPorts } from '../system.js'
 import { assertHasMethods, describeRejected, discard } from './checks.js'
@@ -40,6 +39,12 @@ function isMs (given: unknown): given is number {
 function isWallMs (given: unknown): given is number {
   return isMs(given) && given >= 0 && given <= MAX_WALL_MS
 }
+
+/**
+ * A shorter timer proves nothing about a clock that the program supplied, which may tick in
+ * larger steps.
+ */
+const MIN_CHECKED_TIMER_MS = 20
 
 class GuardedClock implements Clock {
   readonly #given: Clock
@@ -93,7 +98,7 @@ class GuardedClock implements Clock {
     const nowMs = this.monotonicMs()
     const dueMs = setMs + delayMs
     if (
-      delayMs < intervals.tellingTimerMs || nowMs >= dueMs || (nowMs > setMs && !this.#isStalled)
+      delayMs < MIN_CHECKED_TIMER_MS || nowMs >= dueMs || (nowMs > setMs && !this.#isStalled)
     ) {
       return
     }

@@ -129,6 +129,12 @@ function guardedTransport (given: unknown, options: GuardOptions): Transport {
   return new GuardedTransport(given as Transport, options)
 }
 
+/**
+ * How long a custom transport may take to close before closing fails with an error that names it.
+ * It is longer than NATS takes, since such a transport may also wait for its last messages.
+ */
+const ADAPTER_CLOSE_TIMEOUT_MS = 5000
+
 class GuardedTransport implements Transport {
   readonly inbox: string
   readonly isWhole: boolean
@@ -277,7 +283,7 @@ class GuardedTransport implements Transport {
     await this.#awaited('flush', () => this.#inner.flush())
   }
 
-  /** @throws ConnectionError also when that takes longer than intervals.adapterCloseTimeoutMs */
+  /** @throws ConnectionError also when that takes longer than ADAPTER_CLOSE_TIMEOUT_MS */
   close (): Promise<void> {
     this.#closing ??= this.#close()
     return this.#closing
@@ -286,9 +292,9 @@ class GuardedTransport implements Transport {
   async #close (): Promise<void> {
     const { name, ports: { timers } } = this.#options
     const closing = this.#awaited('close', () => this.#inner.close())
-    if (!await settledWithin(closing, timers, intervals.adapterCloseTimeoutMs)) {
+    if (!await settledWithin(closing, timers, ADAPTER_CLOSE_TIMEOUT_MS)) {
       throw new ConnectionError(
-        `the network of ${name} did not close within ${intervals.adapterCloseTimeoutMs} ms`
+        `the network of ${name} did not close within ${ADAPTER_CLOSE_TIMEOUT_MS} ms`
       )
     }
     await closing

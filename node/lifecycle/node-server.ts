@@ -7,10 +7,9 @@ import { asError } from '../../engine/base/thrown.js'
 import { isBytes, isPlainObject, isThenable } from '../../engine/checks/arguments.js'
 import { BusyError, EnvelopeError, UnavailableError } from '../../engine/errors.js'
 import { timeSlicerOf, type SlicerPorts } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 import type { RequestServer } from '../../pubsub/server/request-server.js'
 import type { Replicator } from '../../replication/replicator.js'
-import { NO_ANSWER } from '../../replication/transport/messenger.js'
+import { NO_ANSWER, REPLY_WAIT_MS } from '../../replication/transport/messenger.js'
 import { subjectOfRequest } from '../../replication/transport/subjects.js'
 import { traceReceive } from '../../replication/transport/tracing.js'
 import type { Subscription } from '../../replication/transport/transport.js'
@@ -237,7 +236,7 @@ export class NodeServer {
     const { ports } = this.#context
     const sinceMs = ports.clock.monotonicMs()
     return this.#queue.request(sender, () => {
-      if (ports.clock.monotonicMs() - sinceMs > intervals.replyWaitMs) {
+      if (ports.clock.monotonicMs() - sinceMs > REPLY_WAIT_MS) {
         throw new BusyError('this node is overloaded. Try again later')
       }
       return this.#parts.requests.answer(request)

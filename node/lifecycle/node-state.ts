@@ -11,7 +11,6 @@ import { UnavailableError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import type { Steps } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 import type { PlaceChange } from '../../pubsub/protocol/requests.js'
 import { NodePlace, type CacheStatus, type DepartedNode,
   type NodeStatus } from '../../pubsub/protocol/status.js'
@@ -234,6 +233,11 @@ export function describeMember ({ id, incarnation, caches }: Member): Descriptio
   }
 }
 
+/**
+ * How long the status lists a node that has left. It is listed longer while a cache lacks nodes.
+ */
+export const DEPARTED_NODE_MS = 3_600_000
+
 export class Departures {
   /** By name, the earliest first. */
   readonly #departures = new Map<string, Departure>()
@@ -284,7 +288,7 @@ export class Departures {
   list (): DepartedNode[] {
     const nowMs = this.clock.monotonicMs()
     for (const [name, { described, atMs }] of this.#departures) {
-      const isOld = nowMs - atMs > intervals.departedNodeMs
+      const isOld = nowMs - atMs > DEPARTED_NODE_MS
       if (isOld && !this.#isMissed(described)) this.#departures.delete(name)
     }
     return Array.from(this.#departures, ([name, { described, saidGoodbye, atMs }]) => ({

@@ -7,7 +7,6 @@ import { dirname } from 'node:path'
 import { settledWithin } from '../../engine/async/timers.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock, Timers } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
 import type { MonitoredGroup } from '../../pubsub/admin/consumer-groups.js'
 import type { ConsumerStatus } from '../../pubsub/protocol/status.js'
 import { cachesRunBy } from '../../replication/membership/heartbeat.js'
@@ -25,7 +24,7 @@ import type { LocalNode, NodeCaches } from './local-node.js'
  *
  * Invariants:
  * - No scrape waits for a sample, and without scrapes there are no samples.
- * - One sample runs at a time, and the pause after it is at least limits.lagRestFactor times its
+ * - One sample runs at a time, and the pause after it is at least LAG_PAUSE_FACTOR times its
  *   duration.
  * - A node reports only the caches that are assigned to it.
  * - A failed sample leaves no values, because old ones would silence an alert.
@@ -35,7 +34,7 @@ type LagMonitor = AsyncGenerator<MonitoredGroup[], void, undefined>
 
 export interface LagSamplerParts {
   readonly clock: Clock
-  readonly limits: Pick<Limits, 'lagRestFactor' | 'maxStatusItems'>
+  readonly limits: Pick<Limits, 'maxStatusItems'>
   /** The shortest pause between two samples. */
   readonly everyMs: number
   /** The caches whose lag this node samples. */
@@ -43,6 +42,12 @@ export interface LagSamplerParts {
   /** Each step of the generator takes one sample, without a pause before it. */
   readonly monitor: (cache: string) => LagMonitor
 }
+
+/**
+ * After measuring consumer group lag, a node pauses this many times as long as the measurement
+ * took. So it measures for at most a twentieth of the time, however large the lag.
+ */
+const LAG_PAUSE_FACTOR = 19
 
 export class LagSampler {
   readonly #parts: LagSamplerParts
@@ -68,12 +73,12 @@ export class LagSampler {
 
   /** Never rejects. */
   async #sampleAll (caches: readonly string[]): Promise<void> {
-    const { clock, limits, everyMs } = this.#parts
+    const { clock, everyMs } = this.#parts
     const begunMs = clock.monotonicMs()
     this.#dueMs = Infinity
     for (const cache of caches) await this.#sample(cache)
     const nowMs = clock.monotonicMs()
-    this.#dueMs = nowMs + Math.max(everyMs, (nowMs - begunMs) * limits.lagRestFactor)
+    this.#dueMs = nowMs + Math.max(everyMs, (nowMs - begunMs) * LAG_PAUSE_FACTOR)
   }
 
   async #sample (cache: string): Promise<void> {
@@ -99,6 +104,9 @@ export class LagSampler {
  * the first is pending (SPEC H6).
  */
 
+/** How long a scrape waits for file sizes. Prometheus allows 10 s for the whole scrape. */
+const STORE_SIZES_TIMEOUT_MS = 2000
+
 /**
  * @param stores by cache. Those without a path are skipped
  * @param read replaces the file system in tests
@@ -121,7 +129,7 @@ export function storeSizes (
       }
       isReading = false
     }
-    await settledWithin(readAll(), timers, intervals.storeSizesTimeoutMs)
+    await settledWithin(readAll(), timers, STORE_SIZES_TIMEOUT_MS)
     return [...sizes]
   }
 }

@@ -12,7 +12,6 @@ import type { AddressInfo, Socket } from 'node:net'
 import { assertKnown, assertMethods, describe } from '../../engine/checks/arguments.js'
 import { assertInteger } from '../../engine/checks/options.js'
 import { ConfigError } from '../../engine/errors.js'
-import { limits } from '../../engine/limits.js'
 import type { Metrics } from './metrics.js'
 
 /*
@@ -22,8 +21,8 @@ import type { Metrics } from './metrics.js'
  *
  * Invariants:
  * - A connection is closed if a request arrives before the previous response has been sent.
- * - It is also closed if more than limits.maxHttpRequestBytes arrive after the previous response.
- * - Beyond limits.maxMetricsConnections, the longest idle connection is closed. That is the new one
+ * - It is also closed if more than MAX_HTTP_REQUEST_BYTES arrive after the previous response.
+ * - Beyond MAX_METRICS_CONNECTIONS, the longest idle connection is closed. That is the new one
  *   only if all others are waiting for a response.
  */
 
@@ -33,6 +32,9 @@ interface PortConnection {
   /** The bytes read since the last response was sent. */
   bytes: number
 }
+
+/** Connections to the port of the metrics. Each takes a file, which the stores need too. */
+export const MAX_METRICS_CONNECTIONS = 256
 
 /** @returns a server that does not listen yet */
 async function guardedServer (answer: RequestListener): Promise<Server> {
@@ -60,19 +62,27 @@ async function guardedServer (answer: RequestListener): Promise<Server> {
       connections.set(socket, connection)
       socket.once('close', () => connections.delete(socket))
       socket.on('readable', () => parseInChunks(socket, connection))
-      if (connections.size > limits.maxMetricsConnections) endLongestIdle(connections)
+      if (connections.size > MAX_METRICS_CONNECTIONS) endLongestIdle(connections)
     })
 }
+
+/**
+ * Bytes of one request to the metrics port. Node.js accepts 16 KiB of headers, and a body has at
+ * most 8 KiB.
+ */
+export const MAX_HTTP_REQUEST_BYTES = 64 * 1024
+/** Bytes of a request that are parsed at a time. They hold 28 of the shortest requests. */
+const HTTP_PIECE_BYTES = 512
 
 /** With a listener for `readable`, the parser gets only the bytes that `read` takes. */
 function parseInChunks (socket: Socket, connection: PortConnection): void {
   while (!socket.destroyed) {
-    const chunk = socket.read(Math.min(socket.readableLength, limits.httpPieceBytes)) as
+    const chunk = socket.read(Math.min(socket.readableLength, HTTP_PIECE_BYTES)) as
       | Buffer
       | null
     if (chunk === null) return
     connection.bytes += chunk.length
-    if (connection.bytes > limits.maxHttpRequestBytes) socket.destroy()
+    if (connection.bytes > MAX_HTTP_REQUEST_BYTES) socket.destroy()
   }
 }
 

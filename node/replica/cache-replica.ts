@@ -12,7 +12,6 @@ import type { Limits } from '../../engine/limits.js'
 import type { Clock, Ports, Timers } from '../../engine/ports.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import { timeSlicerOf, type Steps, type TimeSlicer } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { HintPublisher } from '../../pubsub/hints.js'
 import type { CacheStatus } from '../../pubsub/protocol/status.js'
@@ -241,6 +240,13 @@ export interface CacheReplicaParts {
 export interface CacheReplicaContext extends CacheContext {
   readonly onEvent: OnMillpondEvent
 }
+
+/**
+ * How long a closing node waits for a store to write what is left and close, before closing fails
+ * with an error that names the store. It is longer than a full buffer takes on a slow disk, and
+ * shorter than the 30 s that supervisors commonly allow.
+ */
+const STORE_CLOSE_TIMEOUT_MS = 12_000
 
 export class CacheReplica {
   readonly replicator: Replicator
@@ -523,10 +529,10 @@ export class CacheReplica {
   /**
    * Shuts down without notifying other nodes, for a node that never joined. The store stays open,
    * and the code that opened it must close it.
-   * @throws StoreError if pending data could not be written within intervals.storeCloseTimeoutMs
+   * @throws StoreError if pending data could not be written within STORE_CLOSE_TIMEOUT_MS
    */
   async abandon (): Promise<void> {
-    const endMs = this.#clock.monotonicMs() + intervals.storeCloseTimeoutMs
+    const endMs = this.#clock.monotonicMs() + STORE_CLOSE_TIMEOUT_MS
     await runAllStepsInOrder([
       () => this.splits.close(),
       () => this.replicator.abandon(),
@@ -538,10 +544,10 @@ export class CacheReplica {
 
   /**
    * Makes everything durable and closes the store.
-   * @throws StoreError if that fails, or takes longer than intervals.storeCloseTimeoutMs
+   * @throws StoreError if that fails, or takes longer than STORE_CLOSE_TIMEOUT_MS
    */
   async close (): Promise<void> {
-    const endMs = this.#clock.monotonicMs() + intervals.storeCloseTimeoutMs
+    const endMs = this.#clock.monotonicMs() + STORE_CLOSE_TIMEOUT_MS
     await runAllStepsInOrder([
       () => this.#until(endMs, this.#persister.close(), 'write its pending data'),
       () => this.#until(endMs, this.#store.close(), 'close')
@@ -550,11 +556,10 @@ export class CacheReplica {
 
   /** A hanging store must not keep the node's other stores and its connection open. */
   async #until (endMs: number, step: Promise<void>, what: string): Promise<void> {
-    const { storeCloseTimeoutMs } = intervals
     const leftMs = Math.max(0, endMs - this.#clock.monotonicMs())
     if (!await settledWithin(step, this.#timers, leftMs)) {
       throw new StoreError(
-        `the store of cache ${this.#cache} did not ${what} within ${storeCloseTimeoutMs} ms, ` +
+        `the store of cache ${this.#cache} did not ${what} within ${STORE_CLOSE_TIMEOUT_MS} ms, ` +
           `so ${this.#persister.unstoredBytes} bytes may not be stored. Check the disk`
       )
     }

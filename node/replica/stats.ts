@@ -152,6 +152,9 @@ interface Counters {
   sampledMs: number
 }
 
+/** Keys that a node counts for a heat map. It finds each key with over 1/1024 of its writes. */
+const MAX_HOT_KEY_COUNTERS = 1024
+
 export class ShardHeat {
   #counters: Counters | undefined
   #sample: { readonly reply: Promise<HeatReply>, freshUntilMs: number } | undefined
@@ -189,7 +192,7 @@ export class ShardHeat {
   #start (nowMs: number): Counters {
     const { topology, shape } = this.replicator
     const [writes, first] = [new Float32Array(shape.shards), topology.shardAt(0)]
-    const keys = new HotKeys(this.context.limits.maxHotKeyCounters)
+    const keys = new HotKeys(MAX_HOT_KEY_COUNTERS)
     const { history } = topology
     const counters = { history, writes, keys, stride: 1, spanMs: 0, sampledMs: nowMs }
     // The Random port is too slow for each write, so it only seeds a linear congruential generator.

@@ -6,7 +6,6 @@ import { abortedBy, asPartialFailure, unlessAborted, type Call } from '../../eng
 import { pause } from '../../engine/async/timers.js'
 import { MillpondError, TimeoutError, UnavailableError } from '../../engine/errors.js'
 import type { Ports, Timers } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
 import type { ErasureStatus } from '../../replication/maintenance/tombstone-gc.js'
 import { isRetryable, readRetryMs, WITH_FALLBACK,
   type RequestClient } from '../client/request-client.js'
@@ -126,6 +125,9 @@ export interface PurgeContext {
   readonly nodes: () => readonly string[]
 }
 
+/** The time between two requests of `purge`. Each lets a node retry its waiting shards. */
+const PURGE_POLL_MS = 500
+
 /** @throws AbortedError, ClosedError, UnavailableError; RemoteError if a store fails */
 export async function purge (
   { requests, ports: { timers, random }, nodes }: PurgeContext,
@@ -159,7 +161,7 @@ export async function purge (
     const mayRewrite = progress.stores.length === 0 &&
       answers.every(([, status]) => status !== undefined && status.stage !== 'compacting')
     rewriting = mayRewrite ? progress.nodes[0] : undefined
-    await unlessAborted(pause(timers, intervals.purgePollMs), signal, 'maybe')
+    await unlessAborted(pause(timers, PURGE_POLL_MS), signal, 'maybe')
   }
 }
 

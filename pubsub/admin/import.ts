@@ -17,7 +17,6 @@ import { decodeCursor, encodeCursor, startOf, type Cursor } from '../../engine/c
 import { MillpondError, ValueError } from '../../engine/errors.js'
 import { counter } from '../../engine/fields/aggregates.js'
 import { kindOf, type FieldState } from '../../engine/fields/registry.js'
-import type { Limits } from '../../engine/limits.js'
 import { encodeImported, encodeUpdate, FIRST_IMPORT_CLOCK,
   type Run } from '../../engine/log/update.js'
 import { tupleOf } from '../../engine/record/entry-codec.js'
@@ -28,7 +27,6 @@ import { wideRecordOf } from '../../engine/record/wide-record.js'
 import { inheritEncodedCursors, partitionDelta, shiftedId,
   shiftedVector } from '../../engine/split.js'
 import { timeSlicerOf } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 import { ROW_BYTES, rowsOf, tableOf, type CompactedTombstone,
   type TombstoneTable } from '../../engine/tombstones/archive.js'
 import { firstShards, type Topology } from '../../engine/topology/topology.js'
@@ -373,9 +371,14 @@ interface ImportIncarnation {
   readonly seenBy: readonly string[]
 }
 
+/**
+ * Incarnations of one import, 10 bytes each in every cursor. That is enough for three consumer
+ * groups at different positions. Further groups get records again that they had already seen.
+ */
+const MAX_IMPORT_INCARNATIONS = 8
+
 export class ImportLog {
   readonly #drawIncarnation: () => number
-  readonly #limits: Limits
   readonly #incarnations = new Map<string, ImportIncarnation>()
   /** By shard, the state vector of everything that was appended. */
   readonly #ends = new Map<number, Map<number, number>>()
@@ -384,9 +387,8 @@ export class ImportLog {
   #history = ''
   #ofTombstones: number | undefined
 
-  constructor (drawIncarnation: () => number, limits: Limits) {
+  constructor (drawIncarnation: () => number) {
     this.#drawIncarnation = drawIncarnation
-    this.#limits = limits
   }
 
   /**
@@ -397,7 +399,7 @@ export class ImportLog {
     const name = JSON.stringify(seenBy)
     let incarnation = this.#incarnations.get(name)
     if (incarnation === undefined) {
-      if (seenBy.length > 0 && this.#incarnations.size >= this.#limits.maxImportLives) {
+      if (seenBy.length > 0 && this.#incarnations.size >= MAX_IMPORT_INCARNATIONS) {
         return this.incarnationOf([])
       }
       this.#incarnations.set(name, incarnation = { incarnation: this.#drawIncarnation(), seenBy })
@@ -531,6 +533,9 @@ const EndSchema = v.strictObject({
   deletedUntil: v.optional(v.count)
 })
 
+/** The default timeout for one batch of an import. It allows for a node to die. */
+export const IMPORT_TIMEOUT_MS = 30_000
+
 export class Import {
   readonly #context: ConsumerContext
   readonly #parts: ImportParts
@@ -555,13 +560,13 @@ export class Import {
   #addedKey: string | undefined
 
   constructor (context: ConsumerContext, parts: ImportParts, options: ImportOptions) {
-    const { timeoutMs = intervals.importTimeoutMs, signal, stores, after, onLeftOut } = options
+    const { timeoutMs = IMPORT_TIMEOUT_MS, signal, stores, after, onLeftOut } = options
     this.#context = context
     this.#parts = parts
     this.#options = options
     this.#bounds = { timeoutMs, ...signal === undefined ? {} : { signal } }
     this.#skipping = after === undefined ? undefined : 'before'
-    const log = this.#log = new ImportLog(parts.drawIncarnation, context.limits)
+    const log = this.#log = new ImportLog(parts.drawIncarnation)
     this.#batches = new ImportBatches(context, {
       log,
       stores,

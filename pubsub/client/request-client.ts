@@ -14,7 +14,7 @@ import { AbortedError, ClosedError, EnvelopeError, MillpondError,
 import type { Limits } from '../../engine/limits.js'
 import type { Clock, Ports } from '../../engine/ports.js'
 import { timeSlicerOf, type TimeSlicer } from '../../engine/time-slices.js'
-import { answerReserveMs, attemptMs, intervals } from '../../engine/timing.js'
+import { answerReserveMs, attemptMs } from '../../engine/timing.js'
 import type { TopologyShape } from '../../engine/topology/topology.js'
 import { noReplica, type Router } from '../../replication/membership/router.js'
 import { AnswerSizes } from '../../replication/peers/peer-client.js'
@@ -59,14 +59,22 @@ export class AwaitedNodes {
 
 type ReplyLimits = Pick<
   Limits,
-  'maxPollReplyBytes' | 'minPollReplyBytes' | 'firstReplyBytes'
+  'maxPollReplyBytes'
 >
+
+/**
+ * Many consumers of one process share maxPollReplyBytes between their polls. Each gets this much
+ * at least: some hundred records.
+ */
+const MIN_POLL_REPLY_BYTES = 64 * 1024
+/** Bytes of records in the first reply of a node. Later ones follow the speed of the link. */
+const FIRST_REPLY_BYTES = 256 * 1024
 
 class ReplySizes extends AnswerSizes {
   constructor (clock: Clock, limits: ReplyLimits) {
     super(clock, {
-      minAnswerBytes: limits.minPollReplyBytes,
-      firstAnswerBytes: limits.firstReplyBytes,
+      minAnswerBytes: MIN_POLL_REPLY_BYTES,
+      firstAnswerBytes: FIRST_REPLY_BYTES,
       maxDiffReplyBytes: limits.maxPollReplyBytes
     })
   }
@@ -108,9 +116,16 @@ export function isRetryable (error: unknown): error is MillpondError {
   return error instanceof MillpondError && error.retryable && !(error instanceof AbortedError)
 }
 
+/**
+ * The first backoff after no replica of a placement group could answer. It doubles each time.
+ */
+const MIN_READ_RETRY_MS = 10
+/** The longest backoff, which is how long a waiting reader may take to notice a ready replica. */
+const MAX_READ_RETRY_MS = 500
+
 /** The backoff before replicas that could not answer are asked again. Rounds count from 1. */
 export function readRetryMs (round: number): number {
-  return backoffMs(round, intervals.minReadRetryMs, intervals.maxReadRetryMs)
+  return backoffMs(round, MIN_READ_RETRY_MS, MAX_READ_RETRY_MS)
 }
 
 export interface RequestClientOptions {

@@ -21,7 +21,7 @@ import type { Change } from '../../engine/changes.js'
 import { LazySet } from '../../engine/collections.js'
 import { ShardLostError } from '../../engine/errors.js'
 import { timeSlicerOf } from '../../engine/time-slices.js'
-import { hintCheckIntervalMs, intervals, stalledTimeoutMs } from '../../engine/timing.js'
+import { hintCheckIntervalMs, type Pace } from '../../engine/timing.js'
 import { passToChildren } from '../../engine/topology/topology.js'
 import { cacheRecreatedError } from '../../replication/membership/router.js'
 import { withSpan } from '../../replication/transport/tracing.js'
@@ -34,7 +34,7 @@ import { assertNotReverted, topologyReverted } from '../protocol/splits.js'
 import type { ConsumerStatus } from '../protocol/status.js'
 import { ChangeWatch } from './change-watch.js'
 import { Commits, commitsOf, type RejectedCommit } from './commits.js'
-import { GroupMember, type CheckedMember } from './member.js'
+import { GroupMember, COMMIT_RETRY_MS, type CheckedMember } from './member.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 import { BatchCursors, cursorsAt, cursorsOfBatch, type ShardPosition } from './positions.js'
 import { Replays, replaysOfBatch } from './replays.js'
@@ -68,7 +68,7 @@ async function commitBatch (
   const retries = options !== ONE_ATTEMPT && options.timeoutMs === undefined
   const lost = await retry(() => attempt(options), {
     mayRetry: error => retries && !ending.aborted && isRetryable(error),
-    pause: () => pause(ports.timers, intervals.commitRetryMs)
+    pause: () => pause(ports.timers, COMMIT_RETRY_MS)
   })
   if (isOverdue && lost.length > 0) throw new ShardLostError(consumerGroup, lost)
 }
@@ -150,6 +150,17 @@ export function followSplit (
 const ENDED = 'the consumer has ended'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
+
+/**
+ * How long a consumer that stops when idle waits while no replica can answer. By then a dead
+ * replica has been noticed, and another has taken over.
+ */
+function stalledTimeoutMs ({ failureTimeoutMs }: Pace): number {
+  return failureTimeoutMs * 2
+}
+
+/** How often a consumer whose filter matches nothing gets an empty batch to commit. */
+const EMPTY_BATCH_MS = 1000
 
 class Consumer implements LiveConsumer {
   readonly #scope: ConsumerScope
@@ -452,7 +463,7 @@ class Consumer implements LiveConsumer {
   /** The time until an empty batch is due, so that skipped changes get committed. */
   get #emptyBatchLeftMs (): number {
     const nowMs = this.#scope.context.ports.clock.monotonicMs()
-    return this.#hasSkipped ? this.#batchMs + intervals.emptyBatchMs - nowMs : Infinity
+    return this.#hasSkipped ? this.#batchMs + EMPTY_BATCH_MS - nowMs : Infinity
   }
 
   #batchOf (

@@ -23,7 +23,7 @@ import { isRetryable } from '../client/request-client.js'
 import type { ConsumerContext } from '../context.js'
 import type { ReplayedLetter } from '../protocol/membership.js'
 import { attemptCommit, consumeChecked } from './consumer.js'
-import type { GroupMember } from './member.js'
+import { COMMIT_RETRY_MS, type GroupMember } from './member.js'
 import type { CheckedOptions, ConsumedBatch, ConsumeOptions } from './options.js'
 import { replaysOfBatch, settles } from './replays.js'
 import { resetNoticeOf, withMissedDeletes, type ResetNotice } from './resets.js'
@@ -38,6 +38,9 @@ import { joinChanges, type Suppression } from './suppression.js'
 /** The error codes of a write that can never succeed unchanged. */
 const PERMANENT_CODES: ReadonlySet<string> = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED'])
 
+/** Characters of the reason in a dead letter, since an error may quote a whole record. */
+const MAX_REASON_CHARACTERS = 1000
+
 /** @throws the errors of a cache's `replace` */
 async function storeDeadLetter (
   letters: DeadLetters,
@@ -48,10 +51,9 @@ async function storeDeadLetter (
     readonly cache: string,
     readonly group: string,
     readonly changedOnly?: true
-  },
-  limits: Limits
+  }
 ): Promise<void> {
-  const reason = messageWithCauses(error).slice(0, limits.maxReasonCharacters).toWellFormed()
+  const reason = messageWithCauses(error).slice(0, MAX_REASON_CHARACTERS).toWellFormed()
   const letter = { reason, ...facts, deleted }
   try {
     await letters.replace(key, { ...letter, record: fields })
@@ -302,7 +304,7 @@ export class OpenBatches {
     }
     this.#committing = undefined
     if (this.#due !== undefined) {
-      this.#retry = this.timers.after(intervals.commitRetryMs, () => {
+      this.#retry = this.timers.after(COMMIT_RETRY_MS, () => {
         this.#committing ??= this.#commitAll()
       })
     }
@@ -379,6 +381,12 @@ export interface HandlingParts extends CheckedHandling {
   readonly closing: AbortSignal
   readonly handler: Handler
 }
+
+/**
+ * Retries of the write of a dead letter. They outlast a failover, but do not block a drain
+ * forever.
+ */
+const MAX_DEAD_LETTER_RETRIES = 3
 
 export class HandlerLoop implements Handling {
   readonly ended: Promise<void>
@@ -630,11 +638,11 @@ export class HandlerLoop implements Handling {
         group: consuming.group,
         ...mode
       }
-      await storeDeadLetter(deadLetters, change, facts, limits)
+      await storeDeadLetter(deadLetters, change, facts)
       return 'dead-letter'
     } catch (last) {
       const mayPass = deadLetters !== undefined && givesUp && isRetryable(last)
-      const hasTime = !this.#isDraining || attempt < attempts + limits.maxDeadLetterRetries
+      const hasTime = !this.#isDraining || attempt < attempts + MAX_DEAD_LETTER_RETRIES
       if (mayPass && hasTime) return 'retry'
       this.#stop({ error: last })
       return 'stop'

@@ -23,7 +23,7 @@ import { ConfigError, NameTakenError, UnavailableError } from '../../engine/erro
 import type { Limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { inheritEncodedCursors } from '../../engine/split.js'
-import { coordinatorTimeoutMs, intervals, memberHeartbeatMs } from '../../engine/timing.js'
+import { coordinatorTimeoutMs, intervals, type Pace } from '../../engine/timing.js'
 import { rankFor, type Router } from '../../replication/membership/router.js'
 import { isRetryable } from '../client/request-client.js'
 import type { ConsumerContext } from '../context.js'
@@ -64,6 +64,9 @@ interface OpenWork {
   batch: number
   readonly terms: Terms
 }
+
+/** Pause between attempts of `consume` to commit (commitTimeoutMs). */
+export const COMMIT_RETRY_MS = 250
 
 class LateWork {
   /** Whether the node or client has closed, in which case moving back needs a new connection. */
@@ -153,7 +156,7 @@ class LateWork {
           return this.scope.report.commitFailed(shards, error)
         }
         this.scope.report.retrying(error, shards)
-        void pause(timers, intervals.commitRetryMs).then(attempt)
+        void pause(timers, COMMIT_RETRY_MS).then(attempt)
       }
     }
     await attempt()
@@ -213,6 +216,14 @@ interface SentClaims {
   readonly rest: string
   /** Whether the coordinator has received this version. */
   isKnown: boolean
+}
+
+/**
+ * The heartbeat interval of a consumer group member. It is shorter while the member waits for
+ * slices.
+ */
+function memberHeartbeatMs ({ heartbeatMs }: Pace, isStable: boolean): number {
+  return heartbeatMs / (isStable ? 2 : 10)
 }
 
 class MemberHeartbeats {
@@ -590,7 +601,7 @@ export class GroupMember {
     const { context: { ports }, ending } = this.scope
     await settle().catch((error: unknown) => {
       if (ending.aborted || !isRetryable(error)) return
-      const timer = ports.timers.after(intervals.commitRetryMs, () => {
+      const timer = ports.timers.after(COMMIT_RETRY_MS, () => {
         stopListening()
         void this.resetsApplied(settle)
       })

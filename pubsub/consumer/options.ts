@@ -6,7 +6,7 @@ import { assertSignal, type CallOptions } from '../../engine/async/call.js'
 import { assertKnown, describe } from '../../engine/checks/arguments.js'
 import { checkName, checkText } from '../../engine/base/values.js'
 import type { Limits } from '../../engine/limits.js'
-import { intervals, leastRatePerSecond } from '../../engine/timing.js'
+import { leastRatePerSecond } from '../../engine/timing.js'
 import { checkFrom, type CheckedFrom, type From, type VersionAt } from '../cursors.js'
 import type { KnownKeys } from './resets.js'
 import { checkMember, type CheckedMember, type MemberOptions, type GroupMember } from './member.js'
@@ -244,6 +244,9 @@ export const CONSUME_OPTIONS = ['group', 'from', 'member', 'filter', 'groupRateP
   >
 const KNOWN: ReadonlySet<string> = new Set(CONSUME_OPTIONS)
 
+/** The most for `minIntervalMs`. Commits, and with them purges, can be this far behind. */
+export const MAX_KEY_INTERVAL_MS = 3_600_000
+
 /**
  * @throws TypeError for unknown options and values of the wrong type; ConfigError for values that
  *   cannot work; LimitError or ValueError for a group name that cannot be stored;
@@ -283,9 +286,9 @@ export function checkOptions (
     )
   }
   assertNumber('minIntervalMs', minIntervalMs)
-  if (!(minIntervalMs >= 0 && minIntervalMs <= intervals.maxKeyIntervalMs)) {
+  if (!(minIntervalMs >= 0 && minIntervalMs <= MAX_KEY_INTERVAL_MS)) {
     throw new ConfigError(
-      `minIntervalMs must be a number of milliseconds from 0 to ${intervals.maxKeyIntervalMs}, ` +
+      `minIntervalMs must be a number of milliseconds from 0 to ${MAX_KEY_INTERVAL_MS}, ` +
         `got ${minIntervalMs}`
     )
   }

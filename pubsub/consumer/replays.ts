@@ -28,6 +28,9 @@ interface Replay {
   dueMs: number
 }
 
+/** The pause between two attempts of a member to read the record of a replay. */
+const REPLAY_RETRY_MS = 250
+
 export class Replays {
   /** By key. */
   readonly #waiting = new Map<string, Replay>()
@@ -67,7 +70,7 @@ export class Replays {
         isRetryable(error) ? null : []
       )
     if (changes?.length === 0) this.#waiting.delete(key)
-    replay.dueMs = clock.monotonicMs() + intervals.replayRetryMs
+    replay.dueMs = clock.monotonicMs() + REPLAY_RETRY_MS
     return changes ?? []
   }
 

@@ -343,6 +343,9 @@ function checkKeyList (keys: unknown): Iterable<unknown> | AsyncIterable<unknown
   throw new TypeError(`knownKeys must return a list of keys, got ${describe(keys)}`)
 }
 
+/** Attempts to look up the keys of `knownKeys`. Together they outlast a failover. */
+const MAX_GONE_KEY_ATTEMPTS = 3
+
 /**
  * Returns the keys that do not exist. Only a replica that has caught up with the cursor answers,
  * because others may lack a delete. No other shard is read meanwhile, so this gives up soon. The
@@ -354,9 +357,9 @@ async function absentOf (
   keys: readonly string[],
   signal: AbortSignal
 ): Promise<string[]> {
-  const { limits, ports, slots } = context
+  const { ports, slots } = context
   const found = await retry(() => getAfter(context, [cursor], keys, { signal }), {
-    mayRetry: (error, attempt) => attempt < limits.maxGoneKeyAttempts && isRetryable(error),
+    mayRetry: (error, attempt) => attempt < MAX_GONE_KEY_ATTEMPTS && isRetryable(error),
     pause: () => pauseUnlessAborted(ports.timers, slots.retryMs, signal)
   })
   return keys.filter((_, i) => found[i] === undefined)

@@ -7,7 +7,7 @@ import { messageOf } from '../../engine/base/thrown.js'
 import { LazyMap, LazySet } from '../../engine/collections.js'
 import { MillpondError } from '../../engine/errors.js'
 import type { Clock } from '../../engine/ports.js'
-import { behindTimeoutMs, intervals } from '../../engine/timing.js'
+import { intervals, type Pace } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import type { Router } from '../../replication/membership/router.js'
 import type { ConsumerContext } from '../context.js'
@@ -38,6 +38,14 @@ interface Behind {
   /** The replicas that answered that they are behind, each with true if it was not in sync. */
   readonly replicas: Map<string, boolean>
   isReported: boolean
+}
+
+/**
+ * How long a cursor may be ahead of every replica before its shard is read again from the start. It
+ * is longer than a node with the missing entries may be away without counting as down.
+ */
+export function behindTimeoutMs ({ failureTimeoutMs }: Pace): number {
+  return failureTimeoutMs * 3
 }
 
 class BehindShards {
@@ -312,6 +320,12 @@ function codeOf (error: unknown): string {
  * (SPEC R41).
  */
 
+/**
+ * A consumer that left a near replica because it could not answer tries it again after this long.
+ * Each try may cost a request timeout.
+ */
+export const NEAR_AGAIN_MS = 30_000
+
 export class ReplicaChoice {
   readonly #router: Router
   /** By placement group. */
@@ -345,7 +359,7 @@ export class ReplicaChoice {
 
   #goesBack (group: number, to: string, from: string): boolean {
     return this.#router.isNearer(to, from) && this.#router.isInSyncAt(to, group) &&
-      this.#clock.monotonicMs() - (this.#movedOnMs[group] ?? -Infinity) >= intervals.nearAgainMs
+      this.#clock.monotonicMs() - (this.#movedOnMs[group] ?? -Infinity) >= NEAR_AGAIN_MS
   }
 
   isInUse (group: number, node: string): boolean {

@@ -20,7 +20,7 @@
 import type { Change } from '../../engine/changes.js'
 import { LazyMap, LazySet } from '../../engine/collections.js'
 import { decodeCursor, encodeCursor, followStart, isStart } from '../../engine/cursor.js'
-import { hintCheckIntervalMs, intervals } from '../../engine/timing.js'
+import { hintCheckIntervalMs } from '../../engine/timing.js'
 import { passToChildren, type Topology } from '../../engine/topology/topology.js'
 import { noReplica } from '../../replication/membership/router.js'
 import { isRetryable } from '../client/request-client.js'
@@ -55,6 +55,13 @@ interface SentPoll extends Pick<RequestBody<'poll'>, 'limit'> {
 type DueShards = [replica: string | undefined, shards: number[]]
 
 type PollOptions = Pick<CheckedOptions, 'filter' | 'batchBytes' | 'prefetch' | 'prefetchesHere'>
+
+/** Bytes of cursors in one poll. The replica takes at most 20 ms to read them. */
+const MAX_POLL_CURSOR_BYTES = 128 * 1024
+/**
+ * A prefetched page is discarded after this long, so that a slow program gets current records.
+ */
+const PREFETCHED_MS = 50
 
 class Polls {
   readonly #options: PollOptions | undefined
@@ -98,7 +105,7 @@ class Polls {
       if (candidate !== replica) continue
       shards.push(shard)
       bytes += positions.text(shard)?.length ?? 0 // a cursor can list thousands of incarnations
-      if (shards.length >= limits.maxShardsPerPoll || bytes >= limits.maxPollCursorBytes) break
+      if (shards.length >= limits.maxShardsPerPoll || bytes >= MAX_POLL_CURSOR_BYTES) break
     }
     return [replica, shards]
   }
@@ -113,7 +120,7 @@ class Polls {
     this.#polled = replicas.areAllAmong(polled) ? [] : polled
     const prefetched = this.#prefetched
     this.#prefetched = undefined
-    this.#isQuick = clock.monotonicMs() - this.#fullMs <= intervals.prefetchedMs
+    this.#isQuick = clock.monotonicMs() - this.#fullMs <= PREFETCHED_MS
     this.#fullMs = -Infinity
     const marked = positions.takeRecordedDirty()
     const fits = this.#isQuick && prefetched?.replica === replica && prefetched.limit === limit &&
@@ -203,6 +210,12 @@ function endsOf (pages: readonly PollPage[]): ShardEnds {
   }
 }
 
+/**
+ * Shards that were read from a syncing replica and that a consumer polls again at any
+ * notification: one short poll.
+ */
+export const MAX_UNSURE_AT_HINT = 16
+
 export class CaughtUp {
   readonly #done = new ShardBits()
   readonly #unreported = new LazySet<number>()
@@ -259,10 +272,10 @@ export class CaughtUp {
    * The consumer calls this after every hint. A large set is therefore returned only once per check
    * interval, or it would be polled without pause.
    */
-  takeUnsure ({ limits, pace, ports }: ConsumerScope['context']): number[] {
+  takeUnsure ({ pace, ports }: ConsumerScope['context']): number[] {
     const nowMs = ports.clock.monotonicMs()
     const isEarly = nowMs - this.#askedMs < hintCheckIntervalMs(pace())
-    if (isEarly && this.#unsure.size > limits.maxUnsureAtHint) return []
+    if (isEarly && this.#unsure.size > MAX_UNSURE_AT_HINT) return []
     this.#askedMs = nowMs
     return drained(this.#unsure)
   }

@@ -35,12 +35,18 @@ import type { ShardReader } from './shard-reader.js'
  */
 
 /**
+ * Nodes to which a member reports its start position. Two members then have one in common even if
+ * one node is down.
+ */
+const MAX_START_POSITION_NODES = 3
+
+/**
  * Never rejects.
  * @param since a time as a version, like the result. Null makes the nodes forget the times they
  *   have received. If a node misses that, the next members merely start too early
  */
 export async function agreeOnStartTime (
-  { router, requests, pace, ports, limits }: ConsumerContext,
+  { router, requests, pace, ports }: ConsumerContext,
   consumerGroup: string,
   since: number | null,
   { signal }: CallOptions
@@ -49,7 +55,7 @@ export async function agreeOnStartTime (
   const { heartbeatMs, failureTimeoutMs } = pace()
   const bounds = { timeoutMs: Math.ceil(failureTimeoutMs), ...signal && { signal } }
   let earliest = since ?? 0
-  const nodes = coordinatorsOf(router, consumerGroup).slice(0, limits.maxBeginningNodes)
+  const nodes = coordinatorsOf(router, consumerGroup).slice(0, MAX_START_POSITION_NODES)
   const answers = nodes.map(async node => {
     const answer = await requests.ask(node, 'beginning', request, requests.begin(bounds))
     earliest = Math.min(earliest, answer)

@@ -20,7 +20,6 @@ import { approximateBytes, type Value } from '../../engine/base/values.js'
 import type { Change } from '../../engine/changes.js'
 import { decodeCursor, encodeCursor } from '../../engine/cursor.js'
 import { encodeValues } from '../../engine/row/value-writer.js'
-import { intervals } from '../../engine/timing.js'
 import { bytesOfCursor, type CursorText, type ShardPosition } from './positions.js'
 import type { ConsumerScope } from './scope.js'
 
@@ -163,6 +162,11 @@ export interface Passed {
   hasSkipped: boolean
 }
 
+/** Bytes of the changes that wait for `minIntervalMs`, since records may be large. */
+const MAX_HELD_CHANGE_BYTES = 64 * 1024 * 1024
+/** The least time between two scans of the changes that wait for `minIntervalMs`. */
+const HELD_RELEASE_MS = 10
+
 export class Suppression {
   readonly #states: DeliveredStates
   /** By shard, the number of resets that the program was given. */
@@ -189,8 +193,8 @@ export class Suppression {
 
   /** Whether polls have to wait until held changes are released. */
   get isFull (): boolean {
-    const { maxHeldChanges, maxHeldChangeBytes } = this.scope.context.limits
-    return this.#heldCount >= maxHeldChanges || this.#heldBytes >= maxHeldChangeBytes
+    const { maxHeldChanges } = this.scope.context.limits
+    return this.#heldCount >= maxHeldChanges || this.#heldBytes >= MAX_HELD_CHANGE_BYTES
   }
 
   /** The time until `release` has something to do; Infinity if nothing is held. */
@@ -288,7 +292,7 @@ export class Suppression {
       this.#held.delete(shard)
       if (held.changes.size > 0) this.#held.set(shard, held)
     }
-    this.#nextReleaseMs = isBatchFull() ? nowMs : Math.max(nextMs, nowMs + intervals.heldReleaseMs)
+    this.#nextReleaseMs = isBatchFull() ? nowMs : Math.max(nextMs, nowMs + HELD_RELEASE_MS)
     this.#trimRecent()
     return { ...passed, before }
   }

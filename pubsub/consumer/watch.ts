@@ -12,7 +12,6 @@ import { ClosedError, ConfigError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { elapsedWithSuspendMs } from '../../engine/ports.js'
 import { timeSlicerOf } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 import { getIfAfter } from '../client/key-reads.js'
 import type { ConsumerContext } from '../context.js'
 import type { VersionAt } from '../cursors.js'
@@ -139,6 +138,9 @@ interface CachedRecord {
 const NEAR_OPTIONS: ReadonlySet<string> = new Set<keyof NearOptions>(['prefix', 'maxRecords',
   'maxAgeMs'])
 
+/** The greatest age of a record in a near cache, in case no change reaches the process. */
+const NEAR_AGE_MS = 60_000
+
 export class NearCache<R = Fields> {
   /** Gets that were answered from this process's memory (`hits`), and all others (`misses`). */
   readonly counts = { hits: 0, misses: 0 }
@@ -159,7 +161,7 @@ export class NearCache<R = Fields> {
   constructor (context: ConsumerContext, given: NearOptions, at: VersionAt, closing: AbortSignal) {
     assertKnown(given, NEAR_OPTIONS, 'near')
     const { prefix = '', maxRecords = context.limits.maxKeysPerRead } = given
-    const { maxAgeMs = intervals.nearAgeMs } = given
+    const { maxAgeMs = NEAR_AGE_MS } = given
     assertInteger('maxRecords', maxRecords, 1)
     assertInteger('maxAgeMs', maxAgeMs, 1)
     const watch = checkWatch({ prefix }, context.limits, at)

@@ -21,8 +21,7 @@ import { checkText } from '../../engine/base/values.js'
 import { LimitError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
-import { boundedPace, coordinatorTimeoutMs, intervals,
-  recentlySeenMs } from '../../engine/timing.js'
+import { boundedPace, coordinatorTimeoutMs, recentlySeenMs } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import type { RankHistory } from '../../replication/membership/router.js'
 import { greatestTerm, type Assignment, type MemberHeartbeat, type NodeTime, type SeatedMember,
@@ -162,6 +161,9 @@ interface Linger {
   readonly heard: Set<string>
 }
 
+/** Members of one consumer group. Each sends four heartbeats a second. */
+const MAX_GROUP_MEMBERS = 1024
+
 export class Coordinator {
   readonly #members = new Map<string, MemberState>()
   /**
@@ -184,7 +186,6 @@ export class Coordinator {
   constructor (
     private readonly topology: Topology,
     private readonly clock: Clock,
-    private readonly limits: Limits,
     private readonly node: CoordinatingNode
   ) {}
 
@@ -281,7 +282,7 @@ export class Coordinator {
   #recordHeartbeat (beat: MemberHeartbeat, sentMs: number): void {
     const { name, life, isLast, awayMs } = beat
     const before = this.#members.get(name)
-    if (before === undefined && this.#members.size >= this.limits.maxGroupMembers) {
+    if (before === undefined && this.#members.size >= MAX_GROUP_MEMBERS) {
       throw new LimitError(
         `the consumer group already has the maximum of ${this.#members.size} members. Run ` +
           'fewer consumers'
@@ -387,7 +388,7 @@ export class Coordinator {
   }
 
   #end (incarnation: string): void {
-    dropOldest(this.#ended.add(incarnation), this.limits.maxGroupMembers)
+    dropOldest(this.#ended.add(incarnation), MAX_GROUP_MEMBERS)
   }
 
   #free (incarnation: string): void {
@@ -435,6 +436,11 @@ function isGone (member: MemberState, nowMs: number): boolean {
  * The in-memory state of all consumer groups of one cache that a node coordinates (SPEC C24). None
  * of it is stored, because the members' heartbeats rebuild it.
  */
+
+/**
+ * Members of a new group that start within this time of each other share the earliest start time.
+ */
+const SHARED_START_MS = 30_000
 
 export class CoordinatedGroups {
   /** By the wall clock. It distinguishes the incarnations of a node. */
@@ -498,7 +504,7 @@ export class CoordinatedGroups {
     this.#checkName(consumerGroup)
     const [all, nowMs] = [this.#startTimes, this.clock.monotonicMs()]
     for (const [name, { reportedMs }] of all) {
-      const isOld = nowMs - reportedMs > intervals.sharedBeginningMs
+      const isOld = nowMs - reportedMs > SHARED_START_MS
       if (!isOld && all.size < this.limits.maxConsumerGroups) break
       all.delete(name)
     }
@@ -540,7 +546,7 @@ export class CoordinatedGroups {
       )
     }
     const firstSinceMs = (): number => this.ranks.firstSinceMs(consumerGroup)
-    const coordinator = new Coordinator(this.topology, clock, limits, {
+    const coordinator = new Coordinator(this.topology, clock, {
       id: this.ranks.incarnation,
       firstSinceMs
     })

@@ -38,6 +38,12 @@ export interface PageContext {
 }
 
 /**
+ * A page with less time than this does not wait for the keys to be sorted, since one turn of the
+ * event loop may take as long.
+ */
+const MIN_ORDER_WAIT_MS = 100
+
+/**
  * @param waitMs the longest time to wait for the sorting. Default: 0
  * @param answer may be called many time slices later, so it has to check its shard again
  */
@@ -47,7 +53,7 @@ export function onceOrdered<T> (
   { waitMs = 0 }: { readonly waitMs?: number | undefined },
   answer: () => T
 ): T | Promise<T> {
-  if (order === undefined || order.isWhole || waitMs < intervals.minOrderWaitMs) return answer()
+  if (order === undefined || order.isWhole || waitMs < MIN_ORDER_WAIT_MS) return answer()
   const { ports, ports: { clock } } = context
   const untilMs = clock.monotonicMs() + waitMs
   const isWanted = (): boolean => clock.monotonicMs() < untilMs
@@ -78,7 +84,7 @@ export function needOfKeys (
   return {
     need: { kind: 'page', after, most: 'limit' in asked ? asked.limit : limits.maxWritesPerBatch },
     terms: {
-      timeoutMs: Math.min(Math.max(waitMs, intervals.minOrderWaitMs), intervals.coldWaitMs),
+      timeoutMs: Math.min(Math.max(waitMs, MIN_ORDER_WAIT_MS), intervals.coldWaitMs),
       unfinished
     }
   }

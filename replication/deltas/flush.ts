@@ -14,8 +14,8 @@
  */
 import type { Meter } from '../../engine/base/meters.js'
 import type { Timer } from '../../engine/ports.js'
-import { timeSlicerOf } from '../../engine/time-slices.js'
-import { flushPauseMs, intervals } from '../../engine/timing.js'
+import { timeSlicerOf, TURN_BUDGET_MS } from '../../engine/time-slices.js'
+import { intervals } from '../../engine/timing.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
@@ -29,6 +29,23 @@ import type { Outbox } from './outbox.js'
  * @returns whether everything was flushed
  */
 export type FlushSome = (isOver: () => boolean) => boolean
+
+/** The pause after a flush is this many times as long as the flush took. */
+export const FLUSH_PAUSE_FACTOR = 10
+
+/**
+ * The pause after a flush. It bounds the share of time spent flushing, and its cap bounds the
+ * latency.
+ */
+function flushPauseMs (tookMs: number): number {
+  return Math.min(intervals.maxFlushPauseMs, tookMs * FLUSH_PAUSE_FACTOR)
+}
+
+/**
+ * Writers may keep a program's `flush` from finishing. After this long, it does the remainder at
+ * once.
+ */
+export const MAX_SPREAD_FLUSH_MS = 2000
 
 export class FlushSchedule {
   readonly #context: Pick<CacheContext, 'ports' | 'timing'>
@@ -99,7 +116,7 @@ export class FlushSchedule {
   }
 
   /**
-   * Like `now`, but a long flush yields between time slices, for up to intervals.maxSpreadFlushMs.
+   * Like `now`, but a long flush yields between time slices, for up to MAX_SPREAD_FLUSH_MS.
    * @returns undefined if one time slice was enough
    */
   inSlices (): Promise<void> | undefined {
@@ -108,7 +125,7 @@ export class FlushSchedule {
 
   async #runRest (): Promise<void> {
     const { ports, ports: { clock } } = this.#context
-    const untilMs = clock.monotonicMs() + intervals.maxSpreadFlushMs
+    const untilMs = clock.monotonicMs() + MAX_SPREAD_FLUSH_MS
     while (clock.monotonicMs() < untilMs) {
       await timeSlicerOf(ports).next()
       if (this.#closed || this.#runPart()) return
@@ -118,7 +135,7 @@ export class FlushSchedule {
 
   #runPart (): boolean {
     const { clock } = this.#context.ports
-    const endMs = clock.monotonicMs() + intervals.turnBudgetMs
+    const endMs = clock.monotonicMs() + TURN_BUDGET_MS
     return this.#run(() => clock.monotonicMs() >= endMs)
   }
 

@@ -5,7 +5,7 @@
  */
 import { describe } from '../../engine/checks/arguments.js'
 import { ConfigError } from '../../engine/errors.js'
-import { intervals, type Pace } from '../../engine/timing.js'
+import type { Pace } from '../../engine/timing.js'
 
 /** A number of replicas: from 1 to the cache's `replicas`, a majority of them, or all. */
 export type ReplicaCount = 'majority' | 'all' | number
@@ -29,13 +29,18 @@ export type WriteConcern =
   | { readonly durable: ReplicaCount }
 
 export const DEFAULT_CONCERN = 'in-sync' satisfies WriteConcern
+/**
+ * The default timeout of a write is the failure timeout plus this. A closing node waits as long
+ * for its writes.
+ */
+const WRITE_TIMEOUT_MS = 5000
 
 /**
  * The default timeout of a write. It must exceed the failure timeout, because a write waits that
  * long when a replica dies.
  */
 export function defaultWriteTimeoutMs ({ failureTimeoutMs }: Pick<Pace, 'failureTimeoutMs'>) {
-  return failureTimeoutMs + intervals.writeTimeoutMs
+  return failureTimeoutMs + WRITE_TIMEOUT_MS
 }
 
 /**

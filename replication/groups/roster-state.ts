@@ -12,7 +12,7 @@
  */
 import * as v from '../../engine/checks/schema.js'
 import type { Clock } from '../../engine/ports.js'
-import { intervals, type Timing } from '../../engine/timing.js'
+import type { Timing } from '../../engine/timing.js'
 
 /** Identifies one heartbeat of a node, across all its incarnations. */
 export interface HeartbeatId {
@@ -277,6 +277,12 @@ interface Absence {
   backMs: number | undefined
 }
 
+/**
+ * If a node has been back for longer than this, its next absence counts as a new one and not as a
+ * crash loop.
+ */
+const CRASH_LOOP_WINDOW_MS = 30_000
+
 export class Absences {
   readonly #clock: Clock
   readonly #timing: Pick<Timing, 'memoryLostAfterMs' | 'diskLostAfterMs'>
@@ -311,7 +317,7 @@ export class Absences {
     const { sinceMs = nowMs, backMs = nowMs } = this.#absences.get(id) ?? {}
     const thereMs = nowMs - backMs
     this.#absences.set(id, {
-      sinceMs: thereMs > intervals.backForGoodMs ? nowMs : Math.min(nowMs, sinceMs + thereMs),
+      sinceMs: thereMs > CRASH_LOOP_WINDOW_MS ? nowMs : Math.min(nowMs, sinceMs + thereMs),
       backMs: undefined
     })
   }

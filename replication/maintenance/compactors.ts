@@ -15,7 +15,6 @@ import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.j
 import type { CompactionTimes } from '../../engine/fields/aggregates.js'
 import type { Timer } from '../../engine/ports.js'
 import { runInSlices, timeSlicerOf, type Steps } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 import { nextWriterSummary } from '../../engine/tombstone-gc.js'
 import { onlyIfResident } from '../../storage/residency.js'
 import type { CacheContext } from '../contexts.js'
@@ -180,6 +179,18 @@ type MayCopy = (shard: number) => Promise<boolean>
 /** `unscrubbed`: a writer compaction is due, but waits until the shard has been scrubbed. */
 type CompactionOutcome = 'done' | 'unscrubbed'
 
+/**
+ * The speed at which a cache rewrites the entries of ended incarnations: a third of a slow link.
+ */
+const MAX_COMPACTION_BYTES_PER_MS = 333
+/**
+ * The delay before the first check for ended incarnations. It doubles each time, up to
+ * collectIntervalMs.
+ */
+const FIRST_INCARNATION_CHECK_MS = 1000
+/** The shortest pause with which writer compactions keep to MAX_COMPACTION_BYTES_PER_MS. */
+const MIN_COMPACTION_PAUSE_MS = 50
+
 export class WriterCompactor {
   readonly #context: CacheContext
   readonly #parts: WriterCompactorParts
@@ -196,7 +207,7 @@ export class WriterCompactor {
     this.#mayCopy = mayCopy
     this.#stability = new Stability(context, parts)
     parts.held.listen({ taken: () => {}, dropped: () => {}, synced: group => this.#ready(group) })
-    this.#plan(intervals.firstLivesLookMs)
+    this.#plan(FIRST_INCARNATION_CHECK_MS)
   }
 
   /**
@@ -209,7 +220,7 @@ export class WriterCompactor {
       return
     }
     this.#timer.cancel()
-    this.#round(intervals.firstLivesLookMs)
+    this.#round(FIRST_INCARNATION_CHECK_MS)
   }
 
   #plan (wantedMs: number): void {
@@ -291,7 +302,7 @@ export class WriterCompactor {
     byReplicas: StateVector | undefined,
     isScrubbed: boolean
   ): Promise<CompactionOutcome> {
-    const { ports, topology, limits } = this.#context
+    const { ports, topology } = this.#context
     const { shards, writes } = this.#parts
     const found = onlyIfResident(shards.at(shard))
     const deltas = this.#deltas(shard, byReplicas, isScrubbed)
@@ -305,11 +316,11 @@ export class WriterCompactor {
         return false
       }
       writes.takeUpdate(shard, delta)
-      this.#owedPauseMs += delta.length / limits.maxTakeoverBytesPerMs
+      this.#owedPauseMs += delta.length / MAX_COMPACTION_BYTES_PER_MS
       return true
     }
     while (await timeSlicerOf(ports).run(step)) {
-      if (this.#owedPauseMs < intervals.takeoverRestMs) continue
+      if (this.#owedPauseMs < MIN_COMPACTION_PAUSE_MS) continue
       await pause(ports.timers, Math.ceil(this.#owedPauseMs))
       this.#owedPauseMs = 0
     }

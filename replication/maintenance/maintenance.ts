@@ -3,8 +3,7 @@
  */
 import { runAllSteps } from '../../engine/async/concurrency.js'
 import type { Timer } from '../../engine/ports.js'
-import { timeSlicerOf } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
+import { timeSlicerOf, TURN_BUDGET_MS } from '../../engine/time-slices.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import { OperationCompactor, WriterCompactor, type WriterCompactorParts } from './compactors.js'
@@ -31,6 +30,14 @@ export interface ExpirySweepParts extends FirstOwnerParts {
   readonly shards: ShardSet
 }
 
+/**
+ * How often expired fields are unset, so that consumers see the change. Reads omit them on time
+ * regardless.
+ */
+export const EXPIRY_SWEEP_MS = 1000
+/** The pause within a long sweep, so that the node does other things most of the time. */
+const EXPIRY_PAUSE_MS = 12
+
 export class ExpirySweep {
   readonly #context: CacheContext
   readonly #parts: ExpirySweepParts
@@ -47,12 +54,12 @@ export class ExpirySweep {
   constructor (context: CacheContext, parts: ExpirySweepParts) {
     this.#context = context
     this.#parts = parts
-    this.#plan(intervals.expirySweepMs)
+    this.#plan(EXPIRY_SWEEP_MS)
   }
 
   #plan (delayMs: number): void {
     this.#timer = this.#context.ports.timers.after(delayMs, () => {
-      this.#plan(this.sweep() ? intervals.expirySweepMs : intervals.expiryRestMs)
+      this.#plan(this.sweep() ? EXPIRY_SWEEP_MS : EXPIRY_PAUSE_MS)
     })
   }
 
@@ -68,7 +75,7 @@ export class ExpirySweep {
     timeSlicerOf(ports).isOver()
     // The sweep has its own budget, because readers that use up their slices would leave it no
     // time.
-    const endMs = ports.clock.monotonicMs() + intervals.turnBudgetMs
+    const endMs = ports.clock.monotonicMs() + TURN_BUDGET_MS
     const isOver = (): boolean => ports.clock.monotonicMs() >= endMs
     const groups = [...held.all]
     let expired = 0

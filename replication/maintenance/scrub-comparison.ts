@@ -20,7 +20,6 @@ import type { Entry } from '../../engine/record/entry.js'
 import { hashOfContents, movedBuckets, ShardChecksums, SUM_BYTES, sumAt, type ChecksumParams,
   type Sums } from '../../engine/scrub.js'
 import { eachInSteps, runInSlices } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 import { copyToChildren, passToChildren, type Topology } from '../../engine/topology/topology.js'
 import type { ScrubThrottle, ShardContents } from '../../storage/scrubbing.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -46,6 +45,12 @@ export interface SumsQuery {
 }
 
 /**
+ * A replica that has not computed a shard's checksums in this time gets no vote. It is enough for
+ * 10 GB at the scrub's speed.
+ */
+const SCRUB_PASS_MS = 600_000
+
+/**
  * @returns null if the replica cannot be compared at this cut, or `silent` if asking again is
  *   useless because it has left, does not reply, or fails
  */
@@ -63,7 +68,7 @@ async function requestSums (
     leftOut: [...leftOut],
     wanted: [...wanted]
   }
-  const endMs = clock.monotonicMs() + intervals.scrubPassMs
+  const endMs = clock.monotonicMs() + SCRUB_PASS_MS
   try {
     while (!pace.isClosed && clock.monotonicMs() < endMs) {
       const answer = await client.ask(peer, 'sums', request)
@@ -97,7 +102,7 @@ export interface BucketRepair {
 async function repairBuckets (context: ScrubContext, order: BucketRepair): Promise<void> {
   const { cache, limits, topology, contents, held, writes, sources, onEvent } = context
   const { shard, terms, peer } = order
-  const wanted = [...order.sums.keys()].slice(0, limits.maxMendedRecords)
+  const wanted = [...order.sums.keys()].slice(0, limits.maxScrubRepairedRecords)
   const answer = await requestSums(context, peer, { shard, terms, wanted })
   if (answer === null || answer === 'silent') return
   const { buckets, theirs } = await verifiedBuckets(context, order, answer)
@@ -114,7 +119,7 @@ async function repairBuckets (context: ScrubContext, order: BucketRepair): Promi
   const all = new Set([...surplus.keys(), ...theirs.keys()])
   await runInSlices(eachInSteps(all, limits, compare), context, context.pace)
   const records = new Map(
-    keys.slice(0, limits.maxMendedRecords).map(key => [key, theirs.get(key) ?? []])
+    keys.slice(0, limits.maxScrubRepairedRecords).map(key => [key, theirs.get(key) ?? []])
   )
   const group = topology.groupOf(shard)
   // A leaving replica is repaired too, or two of them would block the handover for each other.

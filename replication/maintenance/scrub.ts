@@ -21,9 +21,8 @@ import { EnvelopeError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import { encodeEntry } from '../../engine/record/entry-codec.js'
 import type { Entry } from '../../engine/record/entry.js'
-import { intervals } from '../../engine/timing.js'
 import { passToChildren } from '../../engine/topology/topology.js'
-import { ScrubThrottle, ShardContents } from '../../storage/scrubbing.js'
+import { ScrubThrottle, ShardContents, SCRUB_PAUSE_MS } from '../../storage/scrubbing.js'
 import type { CacheContext } from '../contexts.js'
 import type { NodeIncarnation } from '../membership/heartbeat.js'
 import { isInSync } from '../membership/phases.js'
@@ -83,7 +82,7 @@ class SumsServer {
     const endMs = ports.clock.monotonicMs() + timing.requestTimeoutMs / 4
     while (isWanted() && !covers(shards.known(shard), cut)) {
       if (ports.clock.monotonicMs() >= endMs) return null
-      await pause(ports.timers, intervals.scrubRestMs)
+      await pause(ports.timers, SCRUB_PAUSE_MS)
     }
     await Promise.resolve() // lets `answer` register the request first
     return await this.#mutex.run(async () =>
@@ -129,6 +128,11 @@ class SumsServer {
 
 /** The first step, and the recheck of a differing shard, wait for the period divided by this. */
 const CHECKS_PER_PERIOD = 24
+/**
+ * A process scrubs its first shard within this time. Processes may be short-lived, but startup is
+ * busy.
+ */
+const FIRST_SCRUB_MS = 600_000
 
 export class Scrub {
   /** While it is true, no shard is started. The simulation sets it to observe other messages. */
@@ -157,7 +161,7 @@ export class Scrub {
     this.#context = { ...context, ...parts, contents, findings: this.#findings, pace, nextId }
     this.#server = new SumsServer(this.#context)
     this.#first = hash32(self.id, self.incarnation)
-    const firstMs = Math.min(scrubPeriodMs / CHECKS_PER_PERIOD, intervals.firstScrubMs)
+    const firstMs = Math.min(scrubPeriodMs / CHECKS_PER_PERIOD, FIRST_SCRUB_MS)
     if (scrubPeriodMs > 0) this.#plan(firstMs)
   }
 

@@ -239,8 +239,14 @@ export function hasOwnTimeOnly (
  * transfer may restart (SPEC R28). On a narrow link that would happen every time, and the shard
  * would never arrive.
  *
- * A shard stays pinned for at most intervals.maxSparedMs at a stretch, whatever is requested.
+ * A shard stays pinned for at most MAX_PURGE_DELAY_MS at a stretch, whatever is requested.
  */
+
+/**
+ * The longest that purging waits for a transfer between regions: six times the default
+ * tombstoneMinAgeMs.
+ */
+export const MAX_PURGE_DELAY_MS = 3_600_000
 
 export class TombstonePins {
   readonly #context: Pick<CacheContext, 'ports' | 'timing'>
@@ -269,7 +275,7 @@ export class TombstonePins {
     if (served === undefined) return false
     served.sinceMs ??= nowMs
     const isPinned = nowMs - served.askedMs <= regionAnswerMs(timing) &&
-      nowMs - served.sinceMs < intervals.maxSparedMs
+      nowMs - served.sinceMs < MAX_PURGE_DELAY_MS
     if (!isPinned) this.#served.delete(shard)
     return isPinned
   }

@@ -23,7 +23,6 @@ import { asError } from '../../engine/base/thrown.js'
 import type { CompactionTimes } from '../../engine/fields/aggregates.js'
 import type { Shard } from '../../engine/shard.js'
 import { runInSlices, timeSlicerOf, type Steps } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 import { hasSeen } from '../../engine/tombstones/horizon.js'
 import { idleCheck, type Retention } from '../../engine/tombstones/purge-rules.js'
 import { keepsDeleted } from '../../engine/write/operation-compaction.js'
@@ -40,6 +39,17 @@ const OVERDUE_SHARE = 1 / 8
 export interface CollectorParts extends StabilityParts {
   readonly client: Pick<PeerClient, 'ask'>
 }
+
+/**
+ * Incarnations that a shard lists before it retires those without live entries. Each costs 10
+ * bytes in every cursor.
+ */
+export const MAX_IDLE_INCARNATIONS = 16
+/**
+ * How long tombstones wait for a replica or region that has not seen them. It then gets a full
+ * resync, with the compacted tombstones.
+ */
+const REPLICA_TOMBSTONE_WAIT_MS = 7 * 86_400_000
 
 export class TombstoneCollector {
   readonly #context: CacheContext
@@ -165,7 +175,7 @@ export class TombstoneCollector {
         stable: positions.reduce(meet, byReplicas),
         before: ago(tombstoneMinAgeMs),
         forcedBefore: ago(tombstoneMaxAgeMs),
-        overdue: { before: ago(intervals.replicaTombstoneWaitMs), positions }
+        overdue: { before: ago(REPLICA_TOMBSTONE_WAIT_MS), positions }
       },
       retirable: this.#stability.retirable(shard, byReplicas),
       inUse: this.#stability.inUse(shard)
@@ -182,18 +192,17 @@ export class TombstoneCollector {
   }
 
   *#hasWork (shard: number, before: number): Steps<boolean> {
-    const { maxIdleIncarnations } = this.#context.limits
     const residency = this.#parts.shards.at(shard)
     switch (residency.state) {
       case 'resident': {
         const { shard: found } = residency
-        if (found.stateVector.size > maxIdleIncarnations) return true
+        if (found.stateVector.size > MAX_IDLE_INCARNATIONS) return true
         const scan = found.hasTombstones(before)
         return (yield* this.#parts.shards.whileResident(found, scan)) === true
       }
       case 'cold': {
         const { stateVector, oldestTombstone } = residency.facts
-        const mayHaveWork = stateVector.size > maxIdleIncarnations || oldestTombstone < before
+        const mayHaveWork = stateVector.size > MAX_IDLE_INCARNATIONS || oldestTombstone < before
         return !this.#parts.shards.isDeferred(shard) && this.#coldBackoff.isDue(shard, mayHaveWork)
       }
       case 'absent':
@@ -269,6 +278,9 @@ interface Waits {
   otherShards: number
 }
 
+/** Calls of `purge` whose progress a node remembers for a cache. An older one starts over. */
+const MAX_PURGES = 8
+
 export class Erasure {
   readonly #context: CacheContext
   readonly #parts: ErasureParts
@@ -300,7 +312,7 @@ export class Erasure {
   }
 
   #purgeOf (id: number): Purge {
-    const { clock, limits } = this.#parts.shards.context
+    const { clock } = this.#parts.shards.context
     const purge = this.#purges.getOrInsertComputed(id, () => ({
       id,
       before: clock.next() + 1,
@@ -308,7 +320,7 @@ export class Erasure {
       stage: 'compacting',
       waits: { groups: new Set(), otherShards: 0 }
     }))
-    dropOldest(this.#purges, limits.maxPurges)
+    dropOldest(this.#purges, MAX_PURGES)
     return purge
   }
 

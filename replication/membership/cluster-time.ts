@@ -13,7 +13,7 @@
  * client takes the median of those. Even a node with a wrong clock has the right cluster time.
  *
  * - If no other node is known, the process uses its own wall clock.
- * - If a node leaves, its clock still counts for silentClockMs. Otherwise a process that is cut
+ * - If a node leaves, its clock still counts for SILENT_CLOCK_MS. Otherwise a process that is cut
  *   off, or left with one peer during a rolling restart, could begin to follow a wrong clock.
  * - If a node joins, it replaces a silent node with a similar clock. So a machine that keeps
  *   returning under new names has only one vote.
@@ -46,6 +46,28 @@ interface PeerClock {
    */
   heardMs: number
 }
+
+/**
+ * A wall clock that differs from those of the nodes by more than this is reported. A late
+ * heartbeat causes a smaller apparent skew, and a clock that is off by this much still timestamps
+ * its writes within limits.maxFutureMs.
+ */
+const CLOCK_DIFFERS_MS = 10_000
+/**
+ * A skewed clock counts as correct again below this, so that one near the threshold is not reported
+ * repeatedly.
+ */
+const CLOCK_AGREES_MS = 5000
+/**
+ * A node's clock is estimated from the fastest of its last 4 heartbeats, because a late heartbeat
+ * makes a clock look slow. A clock that was set back is noticed after as many heartbeats.
+ */
+export const CLOCK_HEARTBEATS = 4
+/**
+ * How long the clock of a departed node still counts: longer than a restart or a typical network
+ * outage.
+ */
+export const SILENT_CLOCK_MS = 600_000
 
 export class ClusterTime implements SharedTime {
   readonly #options: ClusterTimeOptions
@@ -103,7 +125,7 @@ export class ClusterTime implements SharedTime {
     if (!this.#heard.has(id)) this.#forgetPredecessor(offsetMs)
     if (!this.#heard.has(id) && this.#heard.size >= maxMembers) return
     heard.offsetsMs.push(offsetMs)
-    if (heard.offsetsMs.length > intervals.clockBeats) heard.offsetsMs.shift()
+    if (heard.offsetsMs.length > CLOCK_HEARTBEATS) heard.offsetsMs.shift()
     heard.heardMs = nowMs
     this.#heard.set(id, heard)
     this.check()
@@ -133,7 +155,7 @@ export class ClusterTime implements SharedTime {
     const heard = this.#heard.get(id)
     if (heard !== undefined) return Math.max(...heard.offsetsMs)
     if (self === undefined && !this.isShared) return -Infinity
-    return this.nowMs() - elapsedWithSuspendMs(clock) - intervals.clockAgreesMs
+    return this.nowMs() - elapsedWithSuspendMs(clock) - CLOCK_AGREES_MS
   }
 
   /**
@@ -150,7 +172,7 @@ export class ClusterTime implements SharedTime {
       const itsMs = Math.max(...offsetsMs)
       const apartMs = Math.abs(itsMs - offsetMs)
       const wrongMs = Math.abs(itsMs - (this.#offsetMs ?? itsMs))
-      const isLike = apartMs < Math.max(intervals.clockDiffersMs, wrongMs)
+      const isLike = apartMs < Math.max(CLOCK_DIFFERS_MS, wrongMs)
       if (heardMs < silentSinceMs && isLike && apartMs < (nearest?.apartMs ?? Infinity)) {
         nearest = { id, apartMs }
       }
@@ -166,7 +188,7 @@ export class ClusterTime implements SharedTime {
     const { clock, self } = this.#options
     const nowMs = clock.monotonicMs()
     for (const [id, { heardMs }] of this.#heard) {
-      if (nowMs - heardMs > intervals.silentClockMs) this.#heard.delete(id)
+      if (nowMs - heardMs > SILENT_CLOCK_MS) this.#heard.delete(id)
     }
     if (this.#heard.size === 0) {
       this.#offsetMs = undefined
@@ -210,10 +232,10 @@ export class ClockWatch {
   check (): void {
     const { clock, time, onEvent } = this.#options
     const aheadMs = time.isShared ? Math.round(clock.wallMs() - time.nowMs()) : 0
-    const { clockDiffersMs, clockAgreesMs, timingToldMs } = intervals
-    const differs = Math.abs(aheadMs) > (this.#differs ? clockAgreesMs : clockDiffersMs)
+    const { timingReportMs } = intervals
+    const differs = Math.abs(aheadMs) > (this.#differs ? CLOCK_AGREES_MS : CLOCK_DIFFERS_MS)
     const nowMs = clock.monotonicMs()
-    if (differs === this.#differs || nowMs - this.#reportedMs < timingToldMs) return
+    if (differs === this.#differs || nowMs - this.#reportedMs < timingReportMs) return
     this.#differs = differs
     this.#reportedMs = nowMs
     onEvent(

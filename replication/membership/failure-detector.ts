@@ -12,8 +12,7 @@
 import { settledWithin } from '../../engine/async/timers.js'
 import { elapsedWithSuspendMs, type Clock, type Ports, type Timer } from '../../engine/ports.js'
 import { TimeSlicer } from '../../engine/time-slices.js'
-import { intervals, recentlySeenMs, slowerPace, sweepIntervalMs,
-  type Pace } from '../../engine/timing.js'
+import { intervals, recentlySeenMs, sweepIntervalMs, type Pace } from '../../engine/timing.js'
 import type { OnEvent, TimingOfNodes } from '../events.js'
 import type { Subscription, Transport } from '../transport/transport.js'
 import { beganLater, decodeShortIds, memberOf, shortIdOf, type Heartbeat,
@@ -220,12 +219,23 @@ export interface ClusterPaceOptions {
 
 const AGREED = 'agreed'
 
+/** Takes the larger of each of the two values. */
+function slowerPace (a: Pace, b: Pace): Pace {
+  return {
+    heartbeatMs: Math.max(a.heartbeatMs, b.heartbeatMs),
+    failureTimeoutMs: Math.max(a.failureTimeoutMs, b.failureTimeoutMs)
+  }
+}
+
+/** Reports within `timingReportMs` on whether the nodes agree on their timing. */
+export const MAX_TIMING_REPORTS = 4
+
 export class ClusterPace {
   readonly #options: ClusterPaceOptions
   #pace: Pace
   /** The last reported state: the values that apply while nodes differ, or AGREED. */
   #reported = AGREED
-  /** The times of the events within the last timingToldMs. */
+  /** The times of the events within the last timingReportMs. */
   #reportedAtMs: number[] = []
 
   constructor (options: ClusterPaceOptions) {
@@ -262,8 +272,8 @@ export class ClusterPace {
 
   #mayReport (): boolean {
     const nowMs = this.#options.clock.monotonicMs()
-    this.#reportedAtMs = this.#reportedAtMs.filter(atMs => nowMs - atMs < intervals.timingToldMs)
-    if (this.#reportedAtMs.length >= intervals.timingToldTimes) return false
+    this.#reportedAtMs = this.#reportedAtMs.filter(atMs => nowMs - atMs < intervals.timingReportMs)
+    if (this.#reportedAtMs.length >= MAX_TIMING_REPORTS) return false
     this.#reportedAtMs.push(nowMs)
     return true
   }
@@ -320,6 +330,15 @@ export interface HeartbeatQueueOptions {
   /** Receives exceptions thrown by tasks and callbacks. */
   readonly onFailure: (error: unknown) => void
 }
+
+/**
+ * Before it declares a silent node down, a process probes the network. If the process stalls
+ * during the probe it probes again, up to this many times in all, since even a process that
+ * always stalls has to notice a dead node.
+ */
+const MAX_NETWORK_PROBES = 4
+/** Heartbeats that have been queued for a whole interval are processed this many at a time. */
+const OVERDUE_HEARTBEATS_AT_ONCE = 8
 
 export class HeartbeatQueue {
   readonly #options: HeartbeatQueueOptions
@@ -451,7 +470,7 @@ export class HeartbeatQueue {
    */
   takeOverdue (): void {
     const { ports: { clock }, pace } = this.#options
-    let left = intervals.overdueBeatsAtOnce
+    let left = OVERDUE_HEARTBEATS_AT_ONCE
     for (const [once, sinceMs] of this.#waiting) {
       if (left-- === 0 || clock.monotonicMs() - sinceMs < pace().heartbeatMs) return
       once()
@@ -491,7 +510,7 @@ export class HeartbeatQueue {
       const askedMs = elapsedWithSuspendMs(clock)
       const hasAnswered = await this.#readOnce(timeoutMs)
       const wasStalled = elapsedWithSuspendMs(clock) - askedMs > 2 * timeoutMs
-      if (!wasStalled || this.#closed || tries === intervals.hearingTries) return hasAnswered
+      if (!wasStalled || this.#closed || tries === MAX_NETWORK_PROBES) return hasAnswered
     }
   }
 

@@ -3,7 +3,7 @@
  * R35). On the wire, a heartbeat has one of two forms:
  *
  *   full      the first of an incarnation, after a hello, for a new or returning member, as the
- *             goodbye, and at least one in every intervals.wholeEveryBeats
+ *             goodbye, and at least one in every intervals.heartbeatsPerFull
  *   partial   all others. They include only recent changes
  */
 import { runAllSteps } from '../../engine/async/concurrency.js'
@@ -34,7 +34,7 @@ import { encodeHeartbeat, HeartbeatReader, HeartbeatWriter, Hello, type Heartbea
 
 export interface UndecodedNodesOptions {
   readonly ports: Pick<Ports, 'clock' | 'timers'>
-  readonly limits: Pick<Limits, 'maxMembers' | 'maxNamesTold'>
+  readonly limits: Pick<Limits, 'maxMembers' | 'maxNamesReported'>
   /** The heartbeat interval and failure timeout that currently apply. */
   readonly pace: () => Pace
   /** @param ids the nodes that should send a full heartbeat; undefined for all */
@@ -122,7 +122,7 @@ class UndecodedNodes {
     const ids = [...this.#toAsk]
     this.#toAsk.clear()
     this.#cooldown = timers.after(helloLingerMs(pace()), () => this.#ask())
-    ask(ids.length > limits.maxNamesTold ? undefined : ids)
+    ask(ids.length > limits.maxNamesReported ? undefined : ids)
   }
 
   close (): void {

@@ -618,7 +618,7 @@ function includedGroups ({ held }: CacheState, isIncluded: IsIncluded): CompactG
  * - A returned heartbeat equals the one that its node had under that count.
  * - A partial heartbeat is applied only to a base with the same name and incarnation, and with a
  *   count of at least its `since`.
- * - At most limits.maxBeatBases bases are kept.
+ * - At most limits.maxHeartbeatBases bases are kept.
  */
 
 export type HeartbeatReading =
@@ -684,7 +684,11 @@ export class HeartbeatReader {
     const { count } = heartbeat
     const key = keyOf(id, heartbeat)
     const known = this.#bases.get(key)
-    if (known === undefined ? this.#bases.size < this.#limits.maxBeatBases : known.count < count) {
+    if (
+      known === undefined
+        ? this.#bases.size < this.#limits.maxHeartbeatBases
+        : known.count < count
+    ) {
       this.#bases.set(key, { id, heartbeat, count, heardMs })
     }
     return { is: 'read', heartbeat }

@@ -10,8 +10,7 @@ import { runAllSteps } from '../../engine/async/concurrency.js'
 import { setNewest } from '../../engine/base/collections.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock, Timer } from '../../engine/ports.js'
-import { intervals, recentlySeenMs, resyncMs, sweepIntervalMs,
-  type Pace } from '../../engine/timing.js'
+import { recentlySeenMs, resyncMs, sweepIntervalMs, type Pace } from '../../engine/timing.js'
 import type { BackListener, ClusterContext, HeartbeatListener, LeftListener,
   View } from '../contexts.js'
 import type { OnEvent } from '../events.js'
@@ -47,7 +46,7 @@ export function startTimeOf (wallMs: number, lastMs: number | undefined): number
 
 export interface StartTimesOptions {
   readonly clock: Clock
-  readonly limits: Pick<Limits, 'maxSilentNames' | 'maxNamesTold'>
+  readonly limits: Pick<Limits, 'maxSilentNames' | 'maxNamesReported'>
 }
 
 export class StartTimes {
@@ -83,7 +82,7 @@ export class StartTimes {
     const { clock, limits } = this.#options
     const member = members.get(id)
     if (member === undefined ? !this.#silent.has(id) : member.incarnation === incarnation) return
-    setNewest(this.#asked, id, clock.monotonicMs(), limits.maxNamesTold)
+    setNewest(this.#asked, id, clock.monotonicMs(), limits.maxNamesReported)
   }
 
   /** The start times to include in a heartbeat, by name. Undefined if no node is joining. */
@@ -118,6 +117,12 @@ export class StartTimes {
  * that has ended. Their clocks may differ, since a replacement always announces a later start than
  * its predecessor.
  */
+
+/**
+ * A node gives up its name after this many heartbeats from a newer process with the same name. A
+ * single one may have been delayed in the network while its process ended.
+ */
+const HEARTBEATS_TO_GIVE_UP_NAME = 2
 
 export class NameGuard {
   readonly #id: string
@@ -159,7 +164,7 @@ export class NameGuard {
     const { incarnation } = other
     if (incarnation === this.#own.incarnation) return
     this.#taken(incarnation)
-    if (!beganLater(other, this.#own) || ++this.#heartbeats < intervals.beatsToGiveWay) return
+    if (!beganLater(other, this.#own) || ++this.#heartbeats < HEARTBEATS_TO_GIVE_UP_NAME) return
     this.#onLost(incarnation)
   }
 

@@ -9,7 +9,7 @@
  * Schomaker, "Weighted Distributed Hash Tables" (2005): score = -weight / ln(hash).
  */
 import { hash32 } from '../../engine/base/hash.js'
-import { lateHeartbeatMs, type Pace } from '../../engine/timing.js'
+import type { Pace } from '../../engine/timing.js'
 import type { CacheShape } from './cache-config.js'
 
 /*
@@ -51,6 +51,14 @@ export interface NodeInView extends Locality {
    * file.
    */
   readonly lastHeardMs: number
+}
+
+/**
+ * After this much silence a node is no longer preferred for being near (SPEC R41). That is two
+ * missed heartbeats, or more if a long failure timeout suggests that they are often late.
+ */
+export function lateHeartbeatMs ({ heartbeatMs, failureTimeoutMs }: Pace): number {
+  return Math.max(heartbeatMs * 2, failureTimeoutMs / 2)
 }
 
 /** The time from which the node's next heartbeat counts as late. */

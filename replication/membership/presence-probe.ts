@@ -78,6 +78,12 @@ function isEnough (found: Presence, pastSilent: boolean): boolean {
   return found === 'somebody' || (found === 'silent' && !pastSilent)
 }
 
+/**
+ * Concurrent probes for undiscovered nodes. A search takes about 25 for each known node. More at
+ * a time finish sooner, but load the connection more.
+ */
+const MAX_PRESENCE_PROBES = 64
+
 export class UndiscoveredPeers {
   readonly #context: CacheAccess
   readonly #incarnation: number
@@ -121,7 +127,7 @@ export class UndiscoveredPeers {
   async #probeAll (known: readonly number[], pastSilent: boolean): Promise<Presence> {
     const branches = missingBranches([this.#incarnation, ...known])
     let found: Presence = 'nobody'
-    for (const chunk of chunksOf(branches, this.#context.limits.maxPresenceQuestions)) {
+    for (const chunk of chunksOf(branches, MAX_PRESENCE_PROBES)) {
       const each = await Promise.all(chunk.map(branch => this.#probe(branch)))
       if (each.includes('somebody')) found = 'somebody'
       else if (each.includes('silent')) found = 'silent'

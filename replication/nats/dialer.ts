@@ -13,7 +13,6 @@ import { assertString } from '../../engine/checks/options.js'
 import { ConfigError, ConnectionError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Random, Timer, Timers } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
 import { assertSubject, tokenOf } from '../transport/transport.js'
 import { expiredCredential, LOGIN_SECRETS, loginOf, type NatsAuthenticator, type NatsCredentials,
   type NatsLogin, type NatsTls, type SignerOf } from './credentials.js'
@@ -177,6 +176,14 @@ interface Failure {
   readonly error: ConfigError | ConnectionError
 }
 
+/** How long the first connection to NATS may take, over all servers. */
+export const NATS_CONNECT_TIMEOUT_MS = 3000
+/**
+ * How long a server initially has to send its greeting. An attempt at another server must still
+ * fit into NATS_CONNECT_TIMEOUT_MS.
+ */
+export const NATS_DIAL_TIMEOUT_MS = 2000
+
 export class Dialer implements DialListener {
   hostName: string | undefined
   /** Receives each new reason why a reconnect fails. */
@@ -196,7 +203,7 @@ export class Dialer implements DialListener {
   #reached: string | undefined
   #pending: Dial | undefined
   #timer: Timer | undefined
-  #greetingMs: number = intervals.natsDialTimeoutMs
+  #greetingMs: number = NATS_DIAL_TIMEOUT_MS
   #loginMs: number
   #wasGreetingLate = false
 
@@ -205,9 +212,9 @@ export class Dialer implements DialListener {
     readonly servers: readonly string[],
     private readonly signerOf: SignerOf
   ) {
-    this.timeoutMs = options.connectTimeoutMs ?? intervals.natsConnectTimeoutMs
+    this.timeoutMs = options.connectTimeoutMs ?? NATS_CONNECT_TIMEOUT_MS
     // With one server there is no other to try, so nothing is gained by starting a login again.
-    this.#loginMs = Math.max(intervals.natsDialTimeoutMs, servers.length > 1 ? 0 : this.timeoutMs)
+    this.#loginMs = Math.max(NATS_DIAL_TIMEOUT_MS, servers.length > 1 ? 0 : this.timeoutMs)
   }
 
   /**
@@ -456,15 +463,25 @@ export function checkNatsOptions (
 
 /** The longest delay that a Node.js timer accepts. */
 const NEVER_MS = 2 ** 31 - 1
+/** The pause between two connection attempts to the same server. */
+const NATS_RECONNECT_WAIT_MS = 250
+/**
+ * The most jitter added to the pause between connection attempts, so that clients do not all hit a
+ * restarted server at once.
+ */
+const NATS_RECONNECT_JITTER_MS = 750
 
 /** The pause before a server is dialled again. */
 export function redialDelayMs ({ random }: NatsOptions): number {
-  return intervals.natsReconnectWaitMs + fractionOf(random) * intervals.natsReconnectJitterMs
+  return NATS_RECONNECT_WAIT_MS + fractionOf(random) * NATS_RECONNECT_JITTER_MS
 }
 
 function fractionOf (random: Random): number {
   return random.uint32() / 2 ** 32
 }
+
+/** How often a NATS server is pinged; after two without an answer the connection is dead. */
+const NATS_PING_INTERVAL_MS = 5000
 
 /**
  * The options for the NATS client.
@@ -486,7 +503,7 @@ export function clientOptions (
     maxReconnectAttempts: -1,
     ignoreAuthErrorAbort: true,
     waitOnFirstConnect: false, // it cannot be cancelled, and also retries a wrong password
-    pingInterval: intervals.natsPingIntervalMs,
+    pingInterval: NATS_PING_INTERVAL_MS,
     maxPingOut: 2,
     reconnectDelayHandler: () => redialDelayMs(options),
     ...dial,

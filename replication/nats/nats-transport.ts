@@ -140,7 +140,8 @@ function toIncomingMessage (received: ClientMessage): IncomingMessage {
  * Either may change at any moment on the same connection, without notice. Therefore they are
  * retried at intervals, and on each new connection.
  *
- *   refused (reported once) --natsRefusedRetryMs, or a reconnect--> retrying --refused--> refused
+ *   refused (reported once) --NATS_REFUSED_RETRY_MS, or a reconnect--> retrying --refused-->
+ *   refused
  *                                                                      |
  *                                               a flush completes without a refusal: allowed
  */
@@ -161,6 +162,12 @@ export interface RefusedSubscriptionsOptions {
   /** Called when the server accepts a pattern that it had refused. */
   readonly onAllowed: (pattern: string) => void
 }
+
+/**
+ * The pause before a subscription that a NATS server refused is retried. Each attempt adds a line
+ * to the server's log, and a node has a dozen subscriptions.
+ */
+export const NATS_REFUSED_RETRY_MS = 5000
 
 class RefusedSubscriptions {
   readonly #options: RefusedSubscriptionsOptions
@@ -196,7 +203,7 @@ class RefusedSubscriptions {
     else this.#overLimit.set(refused, limitProblem)
     this.#retrying.delete(refused)
     this.#waiting.add(refused)
-    this.#timer ??= this.#options.timers.after(intervals.natsRefusedRetryMs, () => this.retry())
+    this.#timer ??= this.#options.timers.after(NATS_REFUSED_RETRY_MS, () => this.retry())
   }
 
   /** Forgets a subscription that its user has closed. */
@@ -425,6 +432,8 @@ export function natsAccessOf (transport: Transport): NatsAccess | undefined {
 
 /** The most server errors that are reported within intervals.tallyMs. */
 const REPORTS_PER_TALLY = 8
+/** How long closing waits for published messages to reach the server. */
+const NATS_CLOSE_TIMEOUT_MS = 2000
 
 class NatsTransport implements Transport, NatsAccess {
   readonly inbox: string
@@ -579,7 +588,7 @@ class NatsTransport implements Transport, NatsAccess {
     const entry = this.#open(pattern, queue, onMessage, true)
     return async () => {
       const draining = entry.drain().catch(() => {}) // it fails only with the connection
-      await settledWithin(draining, this.#options.timers, intervals.natsCloseTimeoutMs)
+      await settledWithin(draining, this.#options.timers, NATS_CLOSE_TIMEOUT_MS)
       this.#unsubscribe(entry)
     }
   }
@@ -685,7 +694,7 @@ class NatsTransport implements Transport, NatsAccess {
     for (const { expire } of this.#asked.values()) expire()
     for (const entry of this.#subscriptions) this.#unsubscribe(entry)
     if (this.#up) {
-      await settledWithin(this.#flushes.start(), this.#options.timers, intervals.natsCloseTimeoutMs)
+      await settledWithin(this.#flushes.start(), this.#options.timers, NATS_CLOSE_TIMEOUT_MS)
     }
     await this.#nc.close()
     this.#listeners.clear()
@@ -769,7 +778,7 @@ class NatsTransport implements Transport, NatsAccess {
       if (search.isStopped) return
     }
     if (search.isStopped) return
-    await settledWithin(this.#flushes.start(), options.timers, intervals.natsCloseTimeoutMs)
+    await settledWithin(this.#flushes.start(), options.timers, NATS_CLOSE_TIMEOUT_MS)
     if (search.isStopped) return
     this.#dialer.leaveBecause('the server is in lame duck mode')
     await this.#nc.reconnect()

@@ -69,6 +69,9 @@ function answerSizesOf (
   return sizes
 }
 
+/** The speed of a link is measured again after it has been idle for this long. */
+const LINK_MEMORY_MS = 30_000
+
 export class AnswerSizes {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #limits: AnswerBounds
@@ -128,7 +131,7 @@ export class AnswerSizes {
   #linkTo (peer: string): PeerLink {
     const usedMs = this.#clock.monotonicMs()
     for (const [name, link] of this.#links) {
-      if (usedMs - link.usedMs > intervals.linkMemoryMs) this.#links.delete(name)
+      if (usedMs - link.usedMs > LINK_MEMORY_MS) this.#links.delete(name)
     }
     const link = this.#links.get(peer) ??
       { bytes: this.#limits.firstAnswerBytes, shortestRoundTripMs: Infinity, usedMs }
@@ -164,6 +167,12 @@ export interface RateLimitStats {
   urgentBytes: number
 }
 
+/**
+ * A diff that would take longer under the repair rate limit is fetched after the other placement
+ * groups.
+ */
+const PROMPT_DIFF_MS = 2000
+
 class RateLimitedRequests {
   readonly stats: RateLimitStats = { waitedMs: 0, urgentBytes: 0 }
   /**
@@ -190,7 +199,7 @@ class RateLimitedRequests {
 
   /** A diff larger than this would keep the other placement groups waiting for the rate limit. */
   promptBytes (peer: NodeIncarnation): number {
-    return this.#rates.bytesPerSecond(this.#withZone(peer)) * intervals.promptDiffMs / 1000
+    return this.#rates.bytesPerSecond(this.#withZone(peer)) * PROMPT_DIFF_MS / 1000
   }
 
   /** Whether a request of any cache to this peer waits for the limits. */

@@ -55,7 +55,7 @@ function scrubRequestsWithin (limits: Limits) {
       buckets: v.pipe(v.count, v.minValue(1), v.maxValue(limits.maxScrubBuckets)),
       leftOut: upTo(limits.maxScrubMovedKeys),
       /** The buckets whose entries are asked for. */
-      wanted: upTo(limits.maxMendedRecords)
+      wanted: upTo(limits.maxScrubRepairedRecords)
     }),
     v.object({ op: v.literal('outvoted'), ...about })
   ] as const

@@ -65,6 +65,12 @@ export function repairRateLimiterOf (
   return isLimited ? new RepairRateLimiter(context, settings) : undefined
 }
 
+/**
+ * How often a request that waits for the repair rate limit is checked, since it may have become
+ * urgent.
+ */
+const RATE_CHECK_MS = 100
+
 export class RepairRateLimiter {
   readonly #context: RatesContext
   readonly #settings: RepairRateSettings
@@ -124,7 +130,7 @@ export class RepairRateLimiter {
     for (const [name, { paidAtMs }] of this.#buckets) {
       if (paidAtMs <= nowMs) this.#buckets.delete(name)
     }
-    let nextMs = nowMs + intervals.rateLookMs
+    let nextMs = nowMs + RATE_CHECK_MS
     // Iterate over a copy, because a peer that is served moves to the end of the map.
     for (const [id, all] of Array.from(this.#waiting)) {
       const waiters = all.filter(waiter => this.#keepsWaiting(waiter))

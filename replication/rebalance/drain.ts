@@ -139,7 +139,7 @@ export class Drain {
         }))
       }
       if (this.#isOver || held.all.every(group => this.#covered.has(group))) return false
-      await pause(timers, intervals.drainLookMs)
+      await pause(timers, intervals.drainCheckMs)
     }
   }
 

@@ -30,6 +30,12 @@ export interface HandOverParts {
   readonly blocksHandOver: (group: number) => boolean
 }
 
+/**
+ * How often one handover step asks the new replicas whether they have the data, which may still
+ * be in flight. The next step asks again.
+ */
+const MAX_HAND_OVER_TRIES = 4
+
 export class HandOver {
   readonly #context: CacheContext
   readonly #parts: HandOverParts
@@ -97,8 +103,8 @@ export class HandOver {
     flush() // send it to the owners before asking whether they have it
     for (let tries = 1; this.#owners(group) !== undefined; tries++) {
       if (await this.hadAll(group, content)) return true
-      if (tries === this.#context.limits.maxHandOverTries) break
-      await pause(this.#context.ports.timers, intervals.drainLookMs)
+      if (tries === MAX_HAND_OVER_TRIES) break
+      await pause(this.#context.ports.timers, intervals.drainCheckMs)
     }
     return false
   }

@@ -3,7 +3,6 @@
  * changes, and reports data loss.
  */
 import { elapsedWithSuspendMs, type Timer } from '../../engine/ports.js'
-import { intervals, rosterSaveMs } from '../../engine/timing.js'
 import { emptyRoot } from '../../storage/group-digests.js'
 import { storeRetryMs, type Persister } from '../../storage/write-behind.js'
 import type { CacheContext } from '../contexts.js'
@@ -120,6 +119,24 @@ const HAS: { readonly [phase in Phase]: RosterHas } = {
 /** A node that may lose what it has fetched, or may be behind, does not replace another store. */
 function hasIn (phase: Phase, covers: boolean): RosterHas {
   return phase === 'ready' && !covers ? 'had-all' : HAS[phase]
+}
+
+/** The least time that roster changes are batched before they are saved (rosterSaveMs). */
+const MIN_ROSTER_SAVE_MS = 100
+/**
+ * The longest that roster changes are batched. A node that crashes meanwhile restarts with the
+ * previous roster.
+ */
+const MAX_ROSTER_SAVE_MS = 3000
+/** A save of the roster is delayed by this many times the duration of the last one. */
+const ROSTER_PAUSE_FACTOR = 10
+
+/**
+ * How long roster changes are batched before they are saved. The event loop waits for the disk, so
+ * a slow disk is written less often.
+ */
+function rosterSaveMs (lastTookMs: number): number {
+  return Math.min(MAX_ROSTER_SAVE_MS, MIN_ROSTER_SAVE_MS + lastTookMs * ROSTER_PAUSE_FACTOR)
 }
 
 export class RosterWatch {
@@ -413,7 +430,7 @@ export class RosterWatch {
     if (this.isSaved) return
     if (this.#nextSave === undefined) {
       this.#timer?.cancel()
-      this.#timer = this.#context.ports.timers.after(intervals.minRosterSaveMs, () => this.#save())
+      this.#timer = this.#context.ports.timers.after(MIN_ROSTER_SAVE_MS, () => this.#save())
     }
     await (this.#nextSave ??= new Promise(resolve => {
       this.#wake = resolve

@@ -15,7 +15,6 @@
  * already has that change.
  */
 import * as v from '../../engine/checks/schema.js'
-import { intervals } from '../../engine/timing.js'
 import { firstShards, historyWithin, SPLIT,
   type TopologyShape } from '../../engine/topology/topology.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -163,6 +162,12 @@ export type RegionLinkState =
   | { readonly state: 'linked' | 'silent' }
   | { readonly state: 'refused', readonly detail: string }
 
+/**
+ * The cap on the heartbeat interval that an offer states for its sender. An offer is valid for
+ * three such intervals.
+ */
+const MAX_REGION_HEARTBEAT_MS = 120_000
+
 export class RegionSources {
   readonly #context: CacheContext
   readonly #byIncarnation = new Map<number, RegionSource>()
@@ -181,7 +186,7 @@ export class RegionSources {
       () => v.parse(RegionOffer, value)
     )
     const silentAtMs = ports.clock.monotonicMs() +
-      SILENT_HEARTBEATS * Math.min(heartbeatMs, intervals.maxRegionBeatMs)
+      SILENT_HEARTBEATS * Math.min(heartbeatMs, MAX_REGION_HEARTBEAT_MS)
     const detail = hasShape(shape, theirs)
       ? this.refusalOfTime(nowMs)
       : this.#refusalOfShape(shape, theirs)

@@ -137,9 +137,15 @@ export type RegionAnswer<Op extends RegionRequest['op']> = v.InferOutput<typeof 
 /** The first byte of a packed value. */
 const [PLAIN, COMPRESSED] = [0, 1]
 
+/**
+ * A shorter message to another region is not compressed, because that would save only a few
+ * bytes.
+ */
+const MIN_COMPRESSED_BYTES = 256
+
 export function packValue (value: unknown, limits: Limits): Uint8Array {
   const plain = encodeCbor(value)
-  const fits = plain.length >= limits.minCompressedBytes &&
+  const fits = plain.length >= MIN_COMPRESSED_BYTES &&
     plain.length <= limits.maxCompressedBytes
   const small = fits ? compress(plain) : plain
   const pays = small.length <= plain.length * MAX_COMPRESSED_SHARE

@@ -38,6 +38,10 @@ export interface RegionServerParts extends Omit<StabilityParts, 'regions'> {
 type AskedFor<Op> = Extract<RegionRequest, { op: Op }>
 
 const EMPTY_UPDATE_BYTES = encodeUpdate([]).length
+/**
+ * Requests from one other region that a node handles at a time. Each node there sends up to four.
+ */
+const MAX_REGION_REQUESTS = 1024
 
 export class RegionServer {
   readonly #parts: RegionServerParts
@@ -52,8 +56,8 @@ export class RegionServer {
 
   /** @throws BusyError, EnvelopeError, UnavailableError; StoreError for a cold shard */
   async answer (request: RegionRequest): Promise<unknown> {
-    const { limits, ports } = this.context
-    if (this.#waiting >= limits.maxRegionQuestions) {
+    const { ports } = this.context
+    if (this.#waiting >= MAX_REGION_REQUESTS) {
       throw new BusyError(`${this.#waiting} requests from this region are already waiting`)
     }
     this.#waiting++

@@ -163,9 +163,17 @@ export async function applyInChunks (
  * Transfers that were interrupted, or that the previous incarnation of the node did not finish. The
  * next fetch of the shard resumes one, from any replica (SPEC R31).
  *
- * Each is kept for intervals.brokenTransferMs, and for as long as its fetch is queued. At most
- * limits.maxBrokenTransfers are kept.
+ * Each is kept for BROKEN_TRANSFER_MS, and for as long as its fetch is queued. At most
+ * MAX_BROKEN_TRANSFERS are kept.
  */
+
+/** Interrupted transfers that are kept for resuming. Each may hold most of a shard. */
+const MAX_BROKEN_TRANSFERS = 4
+/**
+ * How long the blocks of an interrupted transfer are kept. A silent connection is replaced within
+ * 15 s, and the next exchange follows within seconds.
+ */
+export const BROKEN_TRANSFER_MS = 60_000
 
 class InterruptedTransfers {
   readonly #context: TransfersContext
@@ -179,12 +187,12 @@ class InterruptedTransfers {
   }
 
   keep (kept: ResumableTransfer): void {
-    const { limits, ports: { timers } } = this.#context
+    const { ports: { timers } } = this.#context
     const expire = (): void =>
       this.#isAwaited(kept.shard) ? this.keep(kept) : this.#take(kept).end()
-    this.#timers.set(kept, timers.after(intervals.brokenTransferMs, expire))
+    this.#timers.set(kept, timers.after(BROKEN_TRANSFER_MS, expire))
     const [oldest = kept] = this.#timers.keys()
-    if (this.#timers.size > limits.maxBrokenTransfers) this.#take(oldest).end()
+    if (this.#timers.size > MAX_BROKEN_TRANSFERS) this.#take(oldest).end()
   }
 
   /**
@@ -327,6 +335,12 @@ export interface TransferProgress {
   readonly percent: number
 }
 
+/**
+ * How often one repair starts a block transfer before it fails and leaves the shard to the next
+ * repair.
+ */
+const MAX_TRANSFER_STARTS = 2
+
 export class Transfers {
   readonly broken: InterruptedTransfers
   readonly #context: TransfersContext
@@ -399,7 +413,7 @@ export class Transfers {
       if (!this.#closed) this.#settle(kept, outcome)
       if (outcome instanceof Error) throw outcome
       if (outcome === 'fetched' || outcome === 'waited' || outcome === 'given up') return outcome
-      if (starts < limits.maxTransferStarts) continue
+      if (starts < MAX_TRANSFER_STARTS) continue
       throw new LimitError(
         `the transfer of shard ${shard} restarted too often, because ${peer.id} ${outcome}. ` +
           'Use more shards'

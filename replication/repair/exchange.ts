@@ -664,7 +664,7 @@ export class RepairBackoff {
   /** A diff of the shard was refused. */
   refused (peer: string, shard: number): void {
     const needsUpgrade = this.#shards.blockedBy(shard) !== null
-    const backoffMs = needsUpgrade ? intervals.newerReleaseToldMs : intervals.refusedRestMs
+    const backoffMs = needsUpgrade ? intervals.newerReleaseReportMs : intervals.refusedRetryMs
     this.#of(peer).shards.set(shard, {
       untilMs: this.#clock.monotonicMs() + backoffMs,
       needsUpgrade
@@ -675,7 +675,7 @@ export class RepairBackoff {
    * Starts the backoff of a group, as when only shards in backoff are left to fetch from the peer.
    */
   begin (peer: string, group: number): void {
-    this.#of(peer).groups.set(group, this.#clock.monotonicMs() + intervals.refusedRestMs)
+    this.#of(peer).groups.set(group, this.#clock.monotonicMs() + intervals.refusedRetryMs)
     this.#of(peer).failing.add(group)
   }
 

@@ -143,6 +143,12 @@ export interface RepairSchedulerParts {
   readonly shards: Pick<ShardSet, 'stateVector'>
 }
 
+/**
+ * An unanswered request for missing batches is repeated only if it asks for at most this many. A
+ * lost message is then recovered soon, and a busy node does not send much twice.
+ */
+export const MAX_BATCHES_TO_REPEAT = 16
+
 export class RepairScheduler {
   readonly #context: CacheContext
   readonly #parts: RepairSchedulerParts
@@ -308,13 +314,13 @@ export class RepairScheduler {
    * author: that takes one round trip, whereas two exchanges take four.
    */
   #divertLongGaps (peer: string, { missing, differing, urgent }: RepairWork): void {
-    const { membership: { members }, limits } = this.#context
+    const { membership: { members } } = this.#context
     const { inbox, peerOrder } = this.#parts
     const incarnation = members.get(peer)?.incarnation
     if (incarnation === undefined) return
     for (const group of peerOrder.withNearer(peer, missing)) {
       const gap = inbox.missing(peer, incarnation, group)
-      const isLong = gap.state === 'from' && gap.batches > limits.maxBatchesToRepeat
+      const isLong = gap.state === 'from' && gap.batches > MAX_BATCHES_TO_REPEAT
       if (!isLong || urgent.has(group)) continue
       missing.delete(group)
       differing.add(group)
@@ -373,7 +379,7 @@ export class RepairScheduler {
     const asked = new Map(ask)
     let batches = 0
     const request = { groups: ask.slice(0, limits.maxItemsPerRequest) }
-    const isRepeated = missed <= limits.maxBatchesToRepeat
+    const isRepeated = missed <= MAX_BATCHES_TO_REPEAT
     const answer = await client.ask(incarnation, 'resend', request, { isRepeated }).catch(
       (error: unknown): PeerAnswer<'resend'> => {
         if (!(error instanceof RemoteError)) throw error
@@ -422,11 +428,11 @@ export class RepairScheduler {
  * nearly always differ, because deltas are in flight.
  *
  *   the difference           what it means                      heartbeats until repair
- *   does not change          no delta will fix it               intervals.stillBeats
- *   keeps changing           deltas may fix it                  intervals.movingBeats
- *   survived a repair        the peer lacks something, or       intervals.movingBeats
+ *   does not change          no delta will fix it               SAME_DIFFERENCE_HEARTBEATS
+ *   keeps changing           deltas may fix it                  ANY_DIFFERENCE_HEARTBEATS
+ *   survived a repair        the peer lacks something, or       ANY_DIFFERENCE_HEARTBEATS
  *                            this node rejects its data
- *   is only on this side     the peer has the last common       intervals.movingBeats
+ *   is only on this side     the peer has the last common       ANY_DIFFERENCE_HEARTBEATS
  *                            root, and will ask by itself
  */
 
@@ -439,6 +445,17 @@ interface DifferenceState {
    */
   readonly repaired: string | null
 }
+
+/**
+ * Consecutive heartbeats with the same difference between two replicas before it is repaired.
+ * Under load, replicas differ in most heartbeats because deltas are in flight, but not by the
+ * same difference twice.
+ */
+const SAME_DIFFERENCE_HEARTBEATS = 2
+/**
+ * Consecutive heartbeats with any difference before it is repaired: 10 s at the default interval.
+ */
+export const ANY_DIFFERENCE_HEARTBEATS = 20
 
 export class DigestWatch {
   readonly #seen = new Map<string, Map<number, DifferenceState>>()
@@ -467,8 +484,8 @@ export class DigestWatch {
     const still = before?.difference === difference ? before.still + 1 : 1
     const moving = (before?.moving ?? 0) + 1
     const isBehind = theirs.cursorRoot === cursorRoot && theirs.root === agreed.get(group)
-    const isStill = repaired === null && !isBehind && still >= intervals.stillBeats
-    if (!isStill && moving < intervals.movingBeats) {
+    const isStill = repaired === null && !isBehind && still >= SAME_DIFFERENCE_HEARTBEATS
+    if (!isStill && moving < ANY_DIFFERENCE_HEARTBEATS) {
       groups.set(group, { difference, still, moving, repaired })
       return false
     }
@@ -653,7 +670,7 @@ export class CatchUp {
  * Invariants:
  * - A group does not wait if a writer or the peer is waiting for it.
  * - A group does not wait for a peer whose heartbeat is late.
- * - A group waits for at most intervals.turnBeats heartbeats of its peer.
+ * - A group waits for at most PEER_WAIT_HEARTBEATS heartbeats of its peer.
  */
 
 /** The groups that are to be exchanged with one peer. */
@@ -669,6 +686,13 @@ interface PeerWork {
   /** Groups that wait for other peers, each with the number of this peer's heartbeats so far. */
   readonly waiting: Map<number, number>
 }
+
+/**
+ * For this many heartbeats (10 s by default), the repair from one peer waits for that from
+ * another. After that both may send the same data, but a slow peer no longer delays what only the
+ * other one has.
+ */
+const PEER_WAIT_HEARTBEATS = 20
 
 export class PeerOrder {
   readonly #near: Pick<NearReplicas, 'nearerThan' | 'isOnTime' | 'distanceTo'>
@@ -709,7 +733,7 @@ export class PeerOrder {
       )
     for (const group of differing) {
       const heartbeats = waiting.get(group) ?? 0
-      const waits = !urgent.has(group) && heartbeats < intervals.turnBeats &&
+      const waits = !urgent.has(group) && heartbeats < PEER_WAIT_HEARTBEATS &&
         others.some(([theirs, isNearer]) => this.#goesFirst(theirs, isNearer, group))
       if (waits) waiting.set(group, heartbeats)
       else {

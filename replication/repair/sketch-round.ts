@@ -365,6 +365,9 @@ function zeroFor<Name extends string> (names: readonly Name[]): Record<Name, num
   return Object.fromEntries(names.map(name => [name, 0])) as Record<Name, number>
 }
 
+/** The last repairs that the status of a cache lists. */
+const MAX_REPAIR_NOTES = 16
+
 export class RepairCounters {
   readonly #context: Pick<CacheContext, 'limits' | 'topology' | 'membership'>
   readonly #bytes = zeroFor(REPAIR_PARTS)
@@ -387,14 +390,14 @@ export class RepairCounters {
    * @param entryBytes the size of the entries that they received
    */
   round (peer: string, repaired: ReadonlyMap<RepairCause, number[]>, entryBytes: number): void {
-    const { limits, topology, membership } = this.#context
+    const { topology, membership } = this.#context
     this.#rounds++
     let count = 0
     for (const [cause, those] of repaired) {
       const { length: shards } = those
       const atMs = Math.round(membership.time.nowMs())
       const note = { atMs, peer, cause, shards, examples: those.slice(0, EXAMPLES) }
-      this.#recent = [note, ...this.#recent].slice(0, limits.maxRepairNotes)
+      this.#recent = [note, ...this.#recent].slice(0, MAX_REPAIR_NOTES)
       this.#repairedShards[cause] += shards
       count += shards
     }

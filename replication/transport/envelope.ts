@@ -162,6 +162,12 @@ interface PartialMessage {
   bytes: number
 }
 
+/**
+ * Incomplete multi-part messages on one connection. More than this means that some have lost a
+ * part, so the oldest is dropped.
+ */
+export const MAX_PARTIAL_MESSAGES = 64
+
 export class Assembler {
   readonly #unfinished = new Map<string, PartialMessage>()
   readonly #limits: Limits
@@ -224,9 +230,9 @@ export class Assembler {
   }
 
   #freeCapacity (): void {
-    const { maxPartialMessages, maxPartialBytes } = this.#limits
+    const { maxPartialBytes } = this.#limits
     for (const oldest of this.#unfinished.keys()) {
-      if (this.#unfinished.size <= maxPartialMessages && this.#bytes <= maxPartialBytes) return
+      if (this.#unfinished.size <= MAX_PARTIAL_MESSAGES && this.#bytes <= maxPartialBytes) return
       this.#forget(oldest)
     }
   }

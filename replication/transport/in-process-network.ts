@@ -18,7 +18,6 @@ import { assertInteger } from '../../engine/checks/options.js'
 import { ClosedError, ConfigConflictError, ConnectionError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Random, Timers } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
 import { Broker, Partitions, type BrokerSubscription, type Subscriber } from './broker.js'
 import { assertMessage, ConnectionListeners, type IncomingMessage, type Subscription,
   type Transport } from './transport.js'
@@ -71,6 +70,12 @@ function isNonNegative (given: unknown): given is number {
   return Number.isFinite(given) && (given as number) >= 0
 }
 
+/**
+ * How long an in-process network that reorders holds a message back at most: long enough for
+ * another to overtake it, too short for it to look lost.
+ */
+const MAX_HOLD_BACK_MS = 10
+
 /** The faults in force. */
 class FaultPlan {
   #faults: Faults = NO_FAULTS
@@ -103,7 +108,7 @@ class FaultPlan {
   #delayMs (): number {
     const [min, max] = this.#faults.delayMs
     const heldMs = this.#chance(this.#faults.reorder)
-      ? 1 + this.#fraction() * (intervals.maxHoldBackMs - 1)
+      ? 1 + this.#fraction() * (MAX_HOLD_BACK_MS - 1)
       : 0
     return (max > min ? min + this.#fraction() * (max - min) : min) + heldMs
   }

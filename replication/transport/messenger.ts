@@ -121,6 +121,12 @@ interface PendingRequest {
   isRepeated?: boolean
 }
 
+/**
+ * The longest delay between two reminders, which is what a lost message costs a write with a long
+ * timeout.
+ */
+const MAX_REMINDER_MS = 2000
+
 class PendingRequests {
   readonly #timers: Timers
   readonly #limits: Limits
@@ -186,7 +192,7 @@ class PendingRequests {
   }
 
   #scheduleReminder (token: string, pending: PendingRequest, number: number): void {
-    const delayMs = backoffMs(number, intervals.minReminderMs, intervals.maxReminderMs)
+    const delayMs = backoffMs(number, intervals.minReminderMs, MAX_REMINDER_MS)
     pending.reminderTimer = this.#timers.after(delayMs, () => {
       if (this.#sendAgain(token, pending, false)) this.#scheduleReminder(token, pending, number + 1)
     })
@@ -327,8 +333,8 @@ class PendingRequests {
  *   small   published at once; queued like a large one if the buffer is full
  *   large   waits for earlier replies, and for a flush after each maxReplyAheadBytes
  *
- * A reply that has waited longer than replyWaitMs is not sent: its client has given up by then, and
- * sending it would make the following ones late too. A second reply to the same request is not
+ * A reply that has waited longer than REPLY_WAIT_MS is not sent: its client has given up by then,
+ * and sending it would make the following ones late too. A second reply to the same request is not
  * queued. The queue is bounded by maxWaitingReplyBytes.
  */
 
@@ -351,6 +357,13 @@ export interface ReplyQueueOptions {
    */
   readonly onGivenUp: (subject: string, error?: unknown) => void
 }
+
+/**
+ * How long a large reply may wait for earlier ones to be sent. It is below the default
+ * requestTimeoutMs, so that its first part arrives in time. A request waits no longer in the
+ * queue either.
+ */
+export const REPLY_WAIT_MS = 2000
 
 export class ReplyQueue {
   readonly #options: ReplyQueueOptions
@@ -388,7 +401,7 @@ export class ReplyQueue {
     this.#isSending = true
     for (let reply = this.#waiting[0]; reply !== undefined; reply = this.#waiting[0]) {
       try {
-        if (clock.monotonicMs() - reply.sinceMs > intervals.replyWaitMs) onGivenUp(reply.subject)
+        if (clock.monotonicMs() - reply.sinceMs > REPLY_WAIT_MS) onGivenUp(reply.subject)
         else await this.#sendOne(reply)
       } catch (error) {
         // A lost connection is reported elsewhere, and may be back for the next reply.

@@ -400,6 +400,9 @@ export class LocalWrites {
  * the failure timeout has passed.
  */
 
+/** The pause before a peer is asked again whether it has saved this node in its roster. */
+const REMEMBERED_RETRY_MS = 100
+
 export class StoreRegistration {
   readonly #context: CacheContext
   readonly #peers: Pick<CachePeers, 'all'>
@@ -449,7 +452,7 @@ export class StoreRegistration {
       } catch {
         // The request is repeated until the peer leaves or the time is over.
       }
-      await pause(timers, intervals.rememberedRetryMs)
+      await pause(timers, REMEMBERED_RETRY_MS)
     }
   }
 

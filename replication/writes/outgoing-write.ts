@@ -59,6 +59,16 @@ export interface RetryContext {
   readonly isRefusedHere?: boolean
 }
 
+/**
+ * The first backoff before a write is retried on another replica. It doubles each time.
+ */
+export const MIN_WRITE_RETRY_MS = 10
+/**
+ * The longest backoff. Retries continue until the write times out, since a server takes seconds to
+ * restart.
+ */
+const MAX_WRITE_RETRY_MS = 500
+
 export class OutgoingWrite {
   /** The placement group, once it is known. */
   group: number | undefined
@@ -319,7 +329,7 @@ export class OutgoingWrite {
       this.expire()
       return null
     }
-    return backoffMs(this.#attempts, intervals.minWriteRetryMs, intervals.maxWriteRetryMs)
+    return backoffMs(this.#attempts, MIN_WRITE_RETRY_MS, MAX_WRITE_RETRY_MS)
   }
 
   /** Fails the write with a timeout, unless its deadline is extended. */

@@ -11,13 +11,12 @@ import { fingerprintOf, hashOfKey } from '../../engine/base/hash.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import { BusyError, ClosedError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
 import { hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
 import { isSameConcern, type WriteConcern } from '../deltas/write-concern.js'
 import type { Router } from '../membership/router.js'
 import { OutgoingWrite, type WriteCaller } from './outgoing-write.js'
-import { RecentReplicas, WriteSender, WriteWindow } from './write-sender.js'
+import { RecentReplicas, WriteSender, WriteWindow, WRITE_WAIT_STEP_MS } from './write-sender.js'
 import { RecordClock, Restamping } from './write-versions.js'
 
 /*
@@ -149,7 +148,7 @@ function mayCoalesce (outgoing: OutgoingWrite): boolean {
 
 function supersedes (later: OutgoingWrite, earlier: OutgoingWrite): boolean {
   return leavesNothingOf(later.write, earlier.write) && later.timeoutMs === earlier.timeoutMs &&
-    later.deadlineMs - earlier.deadlineMs < intervals.writeWaitStepMs &&
+    later.deadlineMs - earlier.deadlineMs < WRITE_WAIT_STEP_MS &&
     isSameConcern(later.concern, earlier.concern)
 }
 
@@ -283,7 +282,7 @@ export class WriteForwarder {
     const { progress, deadlineMs, timeoutMs, attempts, isAsked } = outgoing
     const hasWaited = progress !== undefined && progress.atMs > deadlineMs - timeoutMs
     if (!hasWaited || attempts > 0 || isAsked) return false
-    const [nowMs, stepMs] = [this.#context.ports.clock.monotonicMs(), intervals.writeWaitStepMs]
+    const [nowMs, stepMs] = [this.#context.ports.clock.monotonicMs(), WRITE_WAIT_STEP_MS]
     // Rounded, because only writes with the same time left share a timer.
     const leftMs = Math.ceil((progress.atMs + timeoutMs - nowMs) / stepMs) * stepMs
     if (leftMs <= 0) return false

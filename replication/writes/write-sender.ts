@@ -33,6 +33,13 @@ import type { Restamping } from './write-versions.js'
 
 /* Chooses the replica for the next attempt of a write, and the timeout of that attempt. */
 
+/**
+ * How long the queued writes of a key keep going to the replica that took the earlier ones, after
+ * another replica has become preferred. It applies only to write concerns that do not wait for
+ * all replicas.
+ */
+const MAX_FOLLOW_WRITES_MS = 200
+
 class AttemptPlanner {
   readonly #timing: Timing
   readonly #router: Router
@@ -59,7 +66,7 @@ class AttemptPlanner {
     // The time is bounded. Continuous writes would follow each other to the old replica for ever,
     // and it could never hand over.
     outgoing.followsSinceMs = mayFollow ? outgoing.followsSinceMs ?? nowMs : undefined
-    const follows = nowMs - (outgoing.followsSinceMs ?? -Infinity) <= intervals.maxFollowWritesMs
+    const follows = nowMs - (outgoing.followsSinceMs ?? -Infinity) <= MAX_FOLLOW_WRITES_MS
     const id = follows ? followed : first
     return id === undefined || this.#router.incarnationOf(id) === undefined ? undefined : id
   }
@@ -85,9 +92,16 @@ class AttemptPlanner {
   }
 }
 
+/**
+ * The timeout that a replica gets for a write is rounded to this step, so that writes with
+ * similar timeouts share a batch. It is finer than any caller's timeout, and coarser than
+ * MAX_WRITE_GATHER_MS.
+ */
+export const WRITE_WAIT_STEP_MS = 50
+
 /** Rounds up, so that writes with nearly the same deadline can share a batch. */
 function roundUpToStep (leftMs: number): number {
-  const stepMs = intervals.writeWaitStepMs
+  const stepMs = WRITE_WAIT_STEP_MS
   return Math.max(1, Math.ceil(leftMs / stepMs) * stepMs)
 }
 
@@ -290,6 +304,17 @@ interface Planned {
   readonly batch: Batch
 }
 
+/**
+ * Writes that have been sent and in flight for this long stop counting toward maxWriteBytesAhead.
+ * The replica has them by then, and is waiting for its peers.
+ */
+const SEND_ROOM_MS = 500
+/**
+ * The longest that writes linger behind unanswered batches, which may be waiting for other
+ * reasons.
+ */
+const MAX_WRITE_GATHER_MS = 10
+
 export class WriteSender {
   readonly #context: CacheAccess
   readonly #parts: WriteSenderParts
@@ -333,7 +358,7 @@ export class WriteSender {
     if (this.#due.length === 0 || this.#bytesAhead >= limits.maxWriteBytesAhead) return
     if (this.#next !== undefined && (this.#next.isNow || !isNow)) return
     this.#next?.timer.cancel()
-    const timer = timers.after(isNow ? 0 : intervals.maxWriteGatherMs, () => {
+    const timer = timers.after(isNow ? 0 : MAX_WRITE_GATHER_MS, () => {
       this.#next = undefined
       void this.#sendDue()
     })
@@ -507,7 +532,7 @@ export class WriteSender {
       this.#bytesAhead -= bytes
       this.#plan()
     }
-    const timer = timers.after(intervals.sendRoomMs, () => {
+    const timer = timers.after(SEND_ROOM_MS, () => {
       // If the connection is lost, so is everything that was queued on it.
       void transport.flush().then(free, free)
     })

@@ -72,6 +72,12 @@ interface WriterBatches {
   untilMs: number
 }
 
+/**
+ * How long after its timeout a writer may still be waiting for the outcome of a batch. The reply
+ * or the next reminder may be delayed while connections break and recover.
+ */
+export const LATE_REMINDER_MS = 30_000
+
 export class BatchDeduplicator {
   readonly #limits: Pick<Limits, 'maxRememberedWriters' | 'maxWritesInFlight'>
   readonly #clock: Pick<Clock, 'monotonicMs'>
@@ -136,7 +142,7 @@ export class BatchDeduplicator {
       batches = { first: 1, last: 0, missing: new Set(), taken: new Map(), untilMs: 0 }
       this.#writers.set(name, batches)
     }
-    batches.untilMs = Math.max(batches.untilMs, nowMs + timeoutMs + intervals.lateReminderMs)
+    batches.untilMs = Math.max(batches.untilMs, nowMs + timeoutMs + LATE_REMINDER_MS)
     return batches
   }
 

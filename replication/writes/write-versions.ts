@@ -83,9 +83,24 @@ class Generation {
   }
 }
 
+/**
+ * An event timed by the writer's own clock is ordered after that writer's previous write to the
+ * key. For that, the last writes of at least this many keys are remembered. The number is small
+ * so that they are garbage-collected young.
+ */
+export const MIN_RECENT_WRITES = 512
+/**
+ * Keys whose last write is remembered while the writer's clock is behind the versions of its
+ * writes: a few MB.
+ */
+const MAX_RECENT_WRITES = 32_768
+/** Keys whose raised timestamps are remembered. With their raises they take at most about 5 MB. */
+const MAX_RAISED_KEYS = 4096
+/** Raised timestamps that are remembered for one key. */
+const MAX_RAISES_PER_KEY = 16
+
 class RecentWrites {
   readonly #clock: HybridClock
-  readonly #limits: Limits
   /** The latest writes, in two generations, so that old ones can be dropped without a scan. */
   #young = new Generation()
   #old = new Generation()
@@ -94,16 +109,14 @@ class RecentWrites {
   /** The writes above which events were raised, by key. The key raised longest ago is first. */
   readonly #raises = new Map<string, RecentWrite[]>()
 
-  constructor (clock: HybridClock, limits: Limits) {
+  constructor (clock: HybridClock) {
     this.#clock = clock
-    this.#limits = limits
   }
 
   /** @param version the version just given to a write without an event time */
   note (key: string, version: number): void {
     const wall = this.#clock.lastWall
-    const { minRecentWrites, maxRecentWrites } = this.#limits
-    if (this.#young.writes >= (wall > this.#oldUntil ? minRecentWrites : maxRecentWrites)) {
+    if (this.#young.writes >= (wall > this.#oldUntil ? MIN_RECENT_WRITES : MAX_RECENT_WRITES)) {
       this.#old = this.#young
       this.#young = new Generation()
       this.#oldUntil = version
@@ -148,12 +161,11 @@ class RecentWrites {
   }
 
   #raiseAbove (key: string, write: RecentWrite): void {
-    const { maxRaisedKeys, maxRaisesPerKey } = this.#limits
     const writes = this.#raises.get(key) ?? []
     if (writes.at(-1)?.version === write.version) return
     if (writes.at(-1)?.called === write.called) writes.pop()
-    if (writes.push(write) > maxRaisesPerKey) writes.shift()
-    setNewest(this.#raises, detachedText(key), writes, maxRaisedKeys)
+    if (writes.push(write) > MAX_RAISES_PER_KEY) writes.shift()
+    setNewest(this.#raises, detachedText(key), writes, MAX_RAISED_KEYS)
   }
 }
 
@@ -173,7 +185,7 @@ export class RecordClock {
   constructor (clock: HybridClock, limits: Limits) {
     this.clock = clock
     this.#maxKeys = limits.maxKeysAhead
-    this.#recent = new RecentWrites(clock, limits)
+    this.#recent = new RecentWrites(clock)
   }
 
   /** Like HybridClock.next, for one key. */

@@ -81,7 +81,7 @@ export class ColdAccess implements ParentMemory {
   hurryMaterialization (shard: number): void {
     const wait = this.#materializer.waits.get(shard)
     if (wait?.dueMs !== Infinity) return
-    wait.dueMs = this.cold.context.ports.clock.monotonicMs() + intervals.maxDeltaWaitForHeirMs
+    wait.dueMs = this.cold.context.ports.clock.monotonicMs() + intervals.maxDeltaWaitForChildMs
   }
 
   measuring (shard: number): Steps {
@@ -227,7 +227,7 @@ async function materializedOf (
   const steps = async (): Promise<void> => {
     while (!isMaterialized()) {
       // A caller is waiting, so pause only for cold reads that have to go first.
-      if (materializer.isAwaited(parent)) await pause(ports.timers, intervals.splitRestMs)
+      if (materializer.isAwaited(parent)) await pause(ports.timers, intervals.splitPauseMs)
       else await slicer.next()
       if (!isRunning()) throw new UnavailableError('this node is closing')
     }

@@ -11,7 +11,7 @@
  *
  * Invariants:
  * - A cold shard buffers nothing beyond one call.
- * - No delta is queued while limits.maxColdWaitBytes of others are waiting.
+ * - No delta is queued while MAX_COLD_WAIT_BYTES of others are waiting.
  */
 import { BlindWrites, freshRuns, isBlindMerge, plainParts, plainRuns,
   type ColdMetadata } from '../../engine/cold/shard-metadata.js'
@@ -32,6 +32,12 @@ export interface ColdChangeParts {
   /** Merges a delta once its records are in memory. */
   readonly merge: (shard: number, delta: Uint8Array) => MergeResult
 }
+
+/**
+ * Bytes of replicated deltas that wait for cold shards. Further ones are dropped and repaired
+ * later.
+ */
+const MAX_COLD_WAIT_BYTES = 16 * 1024 * 1024
 
 export class ColdChanges {
   readonly #parts: ColdChangeParts
@@ -154,7 +160,7 @@ export class ColdChanges {
     update: Uint8Array
   ): MergeResult | Promise<MergeResult> {
     const { table, limits } = this.#cold.context
-    if (this.#waitingBytes >= limits.maxColdWaitBytes) return GAP
+    if (this.#waitingBytes >= MAX_COLD_WAIT_BYTES) return GAP
     const runs = table.isSpilled(shard)
       ? plainRuns(table.summary(shard).horizon, update, limits)
       : null

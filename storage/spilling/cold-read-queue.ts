@@ -109,6 +109,9 @@ export interface ColdReadQueueParts {
   readonly beginPartialShard: (shard: number) => EmptyShard
 }
 
+/** Calls and deltas of a cache that wait for cold shards: twice what a writer has under way. */
+const MAX_COLD_WAITS = 32_768
+
 export class ColdReadQueue {
   /** The shard whose cold read is running its work right now. */
   current: { readonly shard: number, readonly partialShard: Shard | undefined } | undefined
@@ -161,8 +164,8 @@ export class ColdReadQueue {
     work: ShardCallback<T>,
     terms: ColdReadOptions<T>
   ): Promise<T> {
-    const { limits, table } = this.#context
-    if (this.waiting >= limits.maxColdWaits) {
+    const { table } = this.#context
+    if (this.waiting >= MAX_COLD_WAITS) {
       return Promise.reject(
         new BusyError(
           `${this.waiting} calls are already waiting for shards to be read from disk. Make ` +
@@ -251,7 +254,7 @@ export class ColdReadQueue {
     const lateMs = clock.monotonicMs() + intervals.coldWaitMs
     await this.#parts.hydrations.add(shard, true)
     // A caller that has timed out will ask again, and a peer does so after a backoff.
-    this.#parts.keep(shard, clock.monotonicMs() < lateMs ? 0 : 2 * intervals.refusedRestMs)
+    this.#parts.keep(shard, clock.monotonicMs() < lateMs ? 0 : 2 * intervals.refusedRetryMs)
   }
 
   #enter (shard: number, read: PendingRead): void {

@@ -4,9 +4,8 @@
  * read-ahead grows as the series proceeds.
  *
  * A series that needs no order runs in concurrent waves. On a busy node a single read outlasts
- * intervals.coldReplyMs, so a repair would otherwise need a round trip for each shard.
+ * COLD_REPLY_MS, so a repair would otherwise need a round trip for each shard.
  */
-import { intervals } from '../../engine/timing.js'
 import { UnreadShardError, WHOLE_SHARD, type ColdReadSeries,
   type RecordsNeeded } from '../residency.js'
 import type { ColdShards } from './cold-shards.js'
@@ -48,10 +47,13 @@ function atOnce (
   return work(place)
 }
 
+/** After this long, a reply reads no further cold shard. */
+const COLD_REPLY_MS = 100
+
 async function inWaves<T> (access: Access, series: ColdReadSeries<T>, from: number): Promise<T> {
   const { limits, ports: { clock } } = access.cold.context
   const { shards, shareOf, unread, end } = series
-  const endMs = clock.monotonicMs() + intervals.coldReplyMs
+  const endMs = clock.monotonicMs() + COLD_REPLY_MS
   const state = { goesOn: true, isSlow: false }
   let [place, share] = [from, 0]
   const isOpen = (): boolean => state.goesOn && share < 1 && place < shards.length
@@ -98,7 +100,7 @@ async function readAt (
 async function inOrder<T> (access: Access, series: ColdReadSeries<T>, from: number): Promise<T> {
   const { limits, ports: { clock } } = access.cold.context
   const { shards, unread, end } = series
-  const endMs = clock.monotonicMs() + intervals.coldReplyMs
+  const endMs = clock.monotonicMs() + COLD_REPLY_MS
   const releases = new Map<number, () => void>()
   const state = { goesOn: true, isSlow: false }
   let [place, ahead, reads] = [from, from, 0]

@@ -15,13 +15,12 @@ import { BusyError, UnavailableError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import type { Shard } from '../../engine/shard.js'
 import { eachInSteps, runInSlices, timeSlicerOf, type Steps } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 import { firstShards } from '../../engine/topology/topology.js'
 import { onlyIfResident } from '../residency.js'
 import { ColdReadQueue, type ColdReadQueueParts } from './cold-read-queue.js'
 import { ColdReadScheduler, type SpillingContext } from './context.js'
 import { HydrationQueue, Hydrator, type HydratorParts } from './hydration.js'
-import { MemoryAccount } from './memory-budget.js'
+import { MemoryAccount, MIN_RESIDENCE_MS } from './memory-budget.js'
 import { ColdReaders, KeyWindows, StoredShardReads } from './readers.js'
 
 /*
@@ -54,6 +53,12 @@ interface BackgroundTaskParts {
 }
 
 type Task = () => Promise<void>
+
+/**
+ * Shards whose delta logs a node checks each second. Compacting that many small shards takes most
+ * of a second.
+ */
+const MAX_SWEPT_DELTA_LOGS = 2048
 
 class BackgroundTasks {
   readonly #context: SpillingContext
@@ -145,9 +150,9 @@ class BackgroundTasks {
     const areMany = deltaLogs.deltas > limits.maxCalmDeltas
     const isCalm = deltaLogs.added - this.#added < CALM_DELTAS
     this.#added = deltaLogs.added
-    const most = limits.maxSweptTails * (isCalm ? 1 : BUSY_SHARE)
+    const most = MAX_SWEPT_DELTA_LOGS * (isCalm ? 1 : BUSY_SHARE)
     for (
-      let left = Math.min(shards, limits.maxSweptTails);
+      let left = Math.min(shards, MAX_SWEPT_DELTA_LOGS);
       left > 0 && this.#shards.size < most;
       left--
     ) {
@@ -258,6 +263,9 @@ interface LeavingShard {
   mayCompact: boolean
 }
 
+/** How soon changed shards are measured, and those over the budget are spilled. */
+const SPILL_SOON_MS = 10
+
 class Spiller {
   /** See ShardSet.pressure. */
   pressure: Promise<void> | undefined
@@ -285,7 +293,7 @@ class Spiller {
     const { ports, isRunning } = this.#context
     this.#isAsked = true
     if (isRunning()) {
-      this.#timer ??= ports.timers.after(intervals.spillSoonMs, () => void this.#round())
+      this.#timer ??= ports.timers.after(SPILL_SOON_MS, () => void this.#round())
     }
   }
 
@@ -294,7 +302,7 @@ class Spiller {
     const { ports, account, table } = this.#context
     account.touch(shard)
     if (account.isHot(shard) || table.isSpilled(shard)) return
-    const stayMs = moreMs + intervals.minResidenceMs + account.bytesOf(shard) / KEPT_BYTES_PER_MS
+    const stayMs = moreMs + MIN_RESIDENCE_MS + account.bytesOf(shard) / KEPT_BYTES_PER_MS
     this.#kept.set(shard, ports.clock.monotonicMs() + stayMs)
     const surplus = [...this.#kept].reverse().sort(([, a], [, b]) => b - a).slice(
       KEPT_TEMPORARY_SHARDS
@@ -504,6 +512,19 @@ interface Moves {
   entries: number
   tookMs: number
 }
+
+/**
+ * A larger shard is not evicted for being idle, because the next scan or query would time out.
+ */
+const MAX_IDLE_SHARD_BYTES = 64 * 1024 * 1024
+/**
+ * How often a node checks for idle shards, and for delta logs that a restart would have to read.
+ */
+const RESIDENCY_SWEEP_MS = 1000
+/** How often the hot set is saved, if it has changed. */
+const HOT_SET_SAVE_MS = 2000
+/** How long the records for the next pages of a scan are kept for their reader. */
+const KEY_WINDOW_MS = 30_000
 
 export class ColdShards {
   readonly context: SpillingContext
@@ -763,7 +784,7 @@ export class ColdShards {
   #plan (): void {
     const { ports, idleMs } = this.context
     this.#timer = ports.timers.after(
-      Math.min(idleMs, intervals.residencySweepMs),
+      Math.min(idleMs, RESIDENCY_SWEEP_MS),
       () => this.#sweep()
     )
   }
@@ -774,21 +795,21 @@ export class ColdShards {
     this.#hasFailed = false
     this.#evictIdle()
     this.readers.trim(shard => this.coldReads.isPinned(shard))
-    this.windows.trim(intervals.keyWindowMs)
+    this.windows.trim(KEY_WINDOW_MS)
     budget.balance(ports.clock.monotonicMs())
     // A commit may have hit a malformed page, or a repair may have hit a full disk.
     if (persister.isFailing) this.hydrating.repairStore().catch(this.#failed)
     for (const shard of this.hydrating.damaged) this.hydrations.add(shard, true).catch(this.#failed)
     this.cursors.sweep()
     if (!this.#saved.isRestoring) this.tasks.sweep()
-    this.#saved.save(intervals.hotSetSaveMs)
+    this.#saved.save(HOT_SET_SAVE_MS)
   }
 
   #evictIdle (): void {
-    const { idleMs, ports: { clock }, limits } = this.context
+    const { idleMs, ports: { clock } } = this.context
     if (clock.monotonicMs() < this.#nextIdleCheckMs) return
     this.#nextIdleCheckMs = clock.monotonicMs() + idleMs / IDLE_CHECKS
-    for (const shard of this.account.idle(idleMs, limits.maxIdleShardBytes)) {
+    for (const shard of this.account.idle(idleMs, MAX_IDLE_SHARD_BYTES)) {
       this.spills.leave(shard)
     }
   }

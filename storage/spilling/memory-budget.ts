@@ -11,7 +11,6 @@ import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import type { Shard } from '../../engine/shard.js'
 import type { Steps } from '../../engine/time-slices.js'
-import { intervals } from '../../engine/timing.js'
 
 /*
  * The hot set decides which shards deserve memory (SPEC S18). A shard is admitted only if it is
@@ -38,6 +37,9 @@ interface HotShard {
   bytes: number
   place: number
 }
+
+/** How long a newly loaded shard is safe from eviction by a hotter one. */
+export const MIN_RESIDENCE_MS = 1000
 
 export class HotSet {
   /** The size of all members together. */
@@ -101,9 +103,7 @@ export class HotSet {
     for (let lacking = this.bytes + bytes - this.#capacityBytes; lacking > 0;) {
       const victim = lead <= 0 ?
         undefined :
-        this.#coldest(each =>
-          nowMs - each.sinceMs >= intervals.minResidenceMs && !victims.has(each)
-        )
+        this.#coldest(each => nowMs - each.sinceMs >= MIN_RESIDENCE_MS && !victims.has(each))
       if (victim === undefined) return false
       lead -= this.heatOf(victim.id)
       if (lead <= 0) return false
@@ -175,6 +175,9 @@ interface BudgetUser {
   readonly onExcess: () => void
 }
 
+/** The half-life of a shard's use count. It is shorter if there are many uses. */
+const HEAT_HALF_LIFE_MS = 30_000
+
 export class MemoryBudget {
   /** Its ids number the shards of all caches consecutively. */
   readonly hot: HotSet
@@ -219,7 +222,7 @@ export class MemoryBudget {
 
   /** Call this when sizes have changed, and periodically. */
   balance (nowMs: number): void {
-    if (nowMs - (this.#agedMs ??= nowMs) >= intervals.heatHalfLifeMs) {
+    if (nowMs - (this.#agedMs ??= nowMs) >= HEAT_HALF_LIFE_MS) {
       this.#agedMs = nowMs
       this.hot.age()
     }

@@ -396,6 +396,9 @@ interface KeyWindow {
   usedMs: number
 }
 
+/** Concurrent scans and exports of large cold shards. A further one loads its shard whole. */
+const MAX_KEY_WINDOWS = 4
+
 export class KeyWindows {
   /** The number of entries that all passes have examined. */
   looked = 0
@@ -434,9 +437,9 @@ export class KeyWindows {
   }
 
   #begin (shard: number, reader: SnapshotReader, after: string | null): KeyWindow | undefined {
-    const { limits, ports } = this.#context
-    if (this.#windows.size >= limits.maxKeyWindows) this.trim(intervals.coldWaitMs)
-    if (this.#windows.size >= limits.maxKeyWindows) return undefined
+    const { ports } = this.#context
+    if (this.#windows.size >= MAX_KEY_WINDOWS) this.trim(intervals.coldWaitMs)
+    if (this.#windows.size >= MAX_KEY_WINDOWS) return undefined
     const window: KeyWindow = {
       shard,
       checksums: reader.source.snapshot?.checksums ?? [],

@@ -10,7 +10,6 @@ import { basename, dirname, join } from 'node:path'
 import process from 'node:process'
 import { errorCodeOf } from '../../engine/base/thrown.js'
 import type { Limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
 
 /**
  * Windows flushes only a writable handle. Never call this for a file that SQLite has open in this
@@ -356,12 +355,18 @@ export class OpenFileGuard {
  */
 
 /**
+ * How long opening a store waits for another process to release the file. Its thread is blocked
+ * meanwhile.
+ */
+export const STORE_LOCK_WAIT_MS = 250
+
+/**
  * Call this before SQLite opens the file, because closing it would remove the log.
  * @returns the id of such a process, if it is still there after SQLite's lock timeout
  */
 export function otherWriterOf (path: string): string | undefined {
   if (writerOf(`${path}-wal`) === undefined) return undefined
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, intervals.storeLockWaitMs)
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, STORE_LOCK_WAIT_MS)
   return writerOf(`${path}-wal`)
 }
 

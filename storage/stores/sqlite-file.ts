@@ -11,12 +11,11 @@ import { errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import { assertBounds, assertKnown, describe, isBytes } from '../../engine/checks/arguments.js'
 import { StoreError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
 import { ANY_SHARD, DAMAGED } from '../store.js'
 import { blockChecksum, cursorChecksum, settingChecksum, snapshotRowChecksum,
   type BlobRow } from './checksums.js'
-import { makePrivateFolder, otherWriterOf, privateFile, removeTrail,
-  tightenModes } from './files.js'
+import { makePrivateFolder, otherWriterOf, privateFile, removeTrail, tightenModes,
+  STORE_LOCK_WAIT_MS } from './files.js'
 import type { CommitRow } from './sqlite-deltas.js'
 import { sqliteDriver, sqliteError, type SqlConnection, type SqlOpening,
   type SqlStatement } from './sqlite-driver.js'
@@ -383,7 +382,7 @@ export function connectTo (path: string): SqliteFile['db'] {
 }
 
 function connectWith (path: string, options: SqlOpening): SqlConnection {
-  const db = sqliteDriver().connect(path, { ...options, lockWaitMs: intervals.storeLockWaitMs })
+  const db = sqliteDriver().connect(path, { ...options, lockWaitMs: STORE_LOCK_WAIT_MS })
   // On macOS a plain fsync leaves the data in the drive's cache. Durability 'async' needs these
   // too, for its settings and checkpoints. Other systems ignore them. Neither reads the file.
   db.pragma('fullfsync = ON')

@@ -126,6 +126,12 @@ function changesBetween (
   return ranges
 }
 
+/**
+ * Bytes that a backup copies between two fsyncs. One fsync of 1 GB blocked the node's commits for
+ * 0.7 s.
+ */
+const MAX_UNSYNCED_COPY_BYTES = 32 * 1024 * 1024
+
 /** A range is cut off at the end of the file. */
 function copyRanges (
   from: string,
@@ -147,7 +153,7 @@ function copyRanges (
         at += writeSync(target, buffer, 0, bytes, at)
         onPosition?.(at)
         unsynced += bytes
-        if (unsynced < limits.maxUnsyncedCopyBytes) continue
+        if (unsynced < MAX_UNSYNCED_COPY_BYTES) continue
         fdatasyncSync(target)
         unsynced = 0
       }

@@ -2,9 +2,9 @@
 import { once } from 'node:events'
 import { request, type IncomingMessage } from 'node:http'
 import test from 'ava'
-import { readPageFiles } from '../../dashboard/routes.js'
+import { readPageFiles, MAX_DASHBOARD_BODY_BYTES } from '../../dashboard/routes.js'
 import { createDashboard, type DashboardAction } from '../../dashboard/index.js'
-import { ConfigError, createMetrics, limits, serveMetrics } from '../../index.js'
+import { ConfigError, createMetrics, serveMetrics } from '../../index.js'
 import { checkMetrics } from '../../node/observe/metrics.js'
 import { served, TOKEN, viewerOf } from './served.js'
 
@@ -89,7 +89,7 @@ test('only a POST with the right token changes something, and is reported (SPEC 
   t.is((await admin.raw('act', PAUSE)).status, 405)
   t.like(await admin.act({ ...PAUSE, action: 'drop' }), { status: 400 })
   t.like(await admin.act({ ...PAUSE, cache: 'other' }), { status: 404 })
-  const more = 'x'.repeat(limits.maxDashboardBodyBytes)
+  const more = 'x'.repeat(MAX_DASHBOARD_BODY_BYTES)
   t.like(await admin.act({ ...PAUSE, more }), { status: 413 })
   t.like(await cache.describeGroup('g'), { pausedShards: 0 })
   t.like(await admin.act(PAUSE), { status: 200 })

@@ -3,9 +3,10 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
-import { readersOf, type BrowsedPage, type ListedRecord,
+import { readersOf, MAX_DASHBOARD_VALUE_CHARS, type BrowsedPage, type ListedRecord,
   type DetailedRecord } from '../../dashboard/records/records.js'
-import { limits, type Cache } from '../../index.js'
+import { MAX_DASHBOARD_STREAMS } from '../../dashboard/routes.js'
+import { type Cache } from '../../index.js'
 import { waitFor } from '../../verification/testing/support.js'
 import { temporaryFolder } from '../storage/stores/temporary-folder.js'
 import { failAll, served, TOKEN, type viewerOf } from './served.js'
@@ -66,7 +67,7 @@ test('a record has the kinds, times and writers of its fields, cut short (SPEC W
   t.true(Number(bytes?.writtenAt) > at * 1000)
   t.like(brief, { text: '{"a": null}', expires: (at + 3_600_000) * 1000 })
   t.like(count, { text: '1', kind: 'counter', writers: ['a'] })
-  t.is(long?.text, `"${'x'.repeat(limits.maxDashboardValueChars - 1)}…`)
+  t.is(long?.text, `"${'x'.repeat(MAX_DASHBOARD_VALUE_CHARS - 1)}…`)
   await cache.delete('k')
   const deleted = await read()
   t.deepEqual([deleted.fields, typeof deleted.clearedAt], [[], 'number'])
@@ -76,7 +77,7 @@ test('changes come as they happen, to a bounded number of viewers (SPEC W4)', as
   const { node, cache, viewer } = await served(t, { show: 'records' })
   const leaving = new AbortController()
   const follow = () => viewer.raw('changes', { cache: 'c', key: 'k' }, { signal: leaving.signal })
-  const streams = await Promise.all(Array.from({ length: limits.maxDashboardStreams }, follow))
+  const streams = await Promise.all(Array.from({ length: MAX_DASHBOARD_STREAMS }, follow))
   t.is((await follow()).status, 429)
   t.is((await viewer.raw('records', { cache: 'c' })).status, 200)
   await cache.putMany([['k2', { n: 1 }], ['k', { n: 2 }]])

@@ -1,6 +1,5 @@
 import test from 'ava'
-import { intervals } from '../../engine/timing.js'
-import { TimeSlicer, timeSlicerOf } from '../../engine/time-slices.js'
+import { TimeSlicer, timeSlicerOf, TURN_BUDGET_MS } from '../../engine/time-slices.js'
 import type { Ports, Random } from '../../engine/ports.js'
 import { VirtualTime } from '../support/virtual-time.js'
 
@@ -39,7 +38,7 @@ test('a time slice ends when its budget is used, and the next starts over (SPEC 
   const turns = new TimeSlicer(ports)
   work(1000) // of others, before anything asked
   t.false(turns.isOver())
-  work(intervals.turnBudgetMs - 1)
+  work(TURN_BUDGET_MS - 1)
   t.false(turns.isOver())
   work(1)
   t.true(turns.isOver())
@@ -51,7 +50,7 @@ test('a time slice ends when its budget is used, and the next starts over (SPEC 
 test('a time slice is over when a timer that must not be late is due (SPEC B6)', t => {
   const { ports, work } = loop()
   const turns = new TimeSlicer(ports)
-  const dueMs = intervals.turnBudgetMs / 2
+  const dueMs = TURN_BUDGET_MS / 2
   t.false(turns.isOver(dueMs))
   work(dueMs)
   t.true(turns.isOver(dueMs))
@@ -63,7 +62,7 @@ test('small pieces look at the clock now and then, and see that the time slice i
   const turns = new TimeSlicer(ports)
   const ask = () => Array.from({ length: 100 }, () => turns.isOverSampled()).filter(Boolean).length
   t.is(ask(), 0)
-  work(intervals.turnBudgetMs)
+  work(TURN_BUDGET_MS)
   t.true(ask() > 0)
 })
 
@@ -73,7 +72,7 @@ test('waiting callers continue in order, as many as fit into a time slice', asyn
   const done: number[] = []
   const chunks = Array.from({ length: 5 }, (_, i) =>
     turns.run(() => {
-      work(intervals.turnBudgetMs / 2)
+      work(TURN_BUDGET_MS / 2)
       done.push(i)
     }))
   await settled()
@@ -95,9 +94,7 @@ async function orderOf (aheadMs: number): Promise<string> {
     work(ms)
     order += name
   }
-  const all = ['a', 'b', 'c', 'd', 'e', 'f'].map(name =>
-    turns.run(chunk(name, intervals.turnBudgetMs))
-  )
+  const all = ['a', 'b', 'c', 'd', 'e', 'f'].map(name => turns.run(chunk(name, TURN_BUDGET_MS)))
   const ahead = async (): Promise<void> => {
     for (const name of ['1', '2', '3']) await turns.runWithPriority(chunk(name, aheadMs))
   }
@@ -115,7 +112,7 @@ test('work that goes ahead waits for no whole queue with each piece (SPEC B6)', 
 })
 
 test('work that goes ahead and fills its turns leaves every other one to the queue', async t => {
-  t.is(await orderOf(intervals.turnBudgetMs), 'a1b2c3def')
+  t.is(await orderOf(TURN_BUDGET_MS), 'a1b2c3def')
 })
 
 /**
@@ -186,7 +183,7 @@ test('on simulated time timers fire between pieces of a long loop (SPEC B6)', as
     for (let i = 0; i < 1000; i++) await turns.run(() => workMs++)
   })()
   await time.wait(long)
-  t.true(heartbeats >= 1000 / intervals.turnBudgetMs - 1, `${heartbeats} beats`)
+  t.true(heartbeats >= 1000 / TURN_BUDGET_MS - 1, `${heartbeats} beats`)
 })
 
 test('a small call that waits behind many goes on when half its time is up (SPEC K1)', async t => {
@@ -195,11 +192,11 @@ test('a small call that waits behind many goes on when half its time is up (SPEC
   const done: Array<number | 'urgent'> = []
   const call = async (name: number | 'urgent', timeoutMs: number): Promise<void> => {
     await turns.nextForCall(timeoutMs)
-    work(intervals.turnBudgetMs / 8)
+    work(TURN_BUDGET_MS / 8)
     done.push(name)
   }
   const calls = Array.from({ length: 800 }, (_, i) => call(i, Infinity))
-  calls.push(call('urgent', 10 * intervals.turnBudgetMs))
+  calls.push(call('urgent', 10 * TURN_BUDGET_MS))
   while (done.length < calls.length) {
     turn()
     await settled()

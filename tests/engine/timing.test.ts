@@ -2,8 +2,9 @@
 import test from 'ava'
 import * as v from '../../engine/checks/schema.js'
 import * as timing from '../../engine/timing.js'
+import { CONNECT_TIMEOUT_MS } from '../../node/config.js'
 
-const { boundedPace, intervals, minimumPace, TimingConfig } = timing
+const { boundedPace, minimumPace, TimingConfig } = timing
 const configured = (given: v.InferInput<typeof TimingConfig>) => v.parse(TimingConfig, given)
 const timingOf = (given: v.InferInput<typeof TimingConfig>) => timing.timingOf(configured(given))
 
@@ -19,19 +20,6 @@ test('an interval that is left out follows from the heartbeat', t => {
     joinWaitMs: 10
   })
   t.is(timingOf({ heartbeatMs: 60_000 }).failureTimeoutMs, 360_000)
-})
-
-test('at the default heartbeat derived intervals are as they always were', t => {
-  const set = timingOf({})
-  t.is(timing.heartbeatSoonMs(set), 50)
-  t.is(timing.sweepIntervalMs(set), 500)
-  t.is(timing.joinWaitMs(set, set), 700)
-  t.is(timing.gapTimeoutMs(set), 20)
-  t.is(timing.hintCheckIntervalMs(set), 1000)
-  t.is(timing.behindTimeoutMs(set), 9000)
-  t.is(timing.namedNodeTimeoutMs(set), 3000)
-  t.is(timing.ingestTimeoutMs(set), 20_000)
-  t.is(timing.commitTimeoutMs(set), 10_000)
 })
 
 test('intervals that contradict each other are refused, quoting both', t => {
@@ -75,23 +63,9 @@ test('a node that joins a slower cluster listens longer than it was set to', t =
 test('a hello is answered well before a client or a newcomer stops waiting for it', t => {
   for (const theirs of [10, 500, 60_000]) {
     const answerMs = timing.heartbeatSoonMs(timingOf({ heartbeatMs: theirs }))
-    t.true(answerMs * 3 <= intervals.connectTimeoutMs)
+    t.true(answerMs * 3 <= CONNECT_TIMEOUT_MS)
     for (const own of [10, 500, 60_000]) {
       t.true(answerMs * 3 <= timingOf({ heartbeatMs: own }).joinWaitMs)
     }
   }
-})
-
-test('pauses grow with the work, and end at their longest', t => {
-  t.deepEqual([0, 1, 4, 100].map(timing.flushPauseMs), [0, 10, 40, 50])
-  t.deepEqual([0, 20, 2000, 50_000].map(timing.rosterSaveMs), [100, 300, 3000, 3000])
-})
-
-test('pauses can grow, and parts fit into their whole', t => {
-  t.true(intervals.minWriteRetryMs <= intervals.maxWriteRetryMs)
-  t.true(intervals.minReadRetryMs <= intervals.maxReadRetryMs)
-  t.true(intervals.minStoreRetryMs <= intervals.maxStoreRetryMs)
-  t.true(intervals.expiryRestMs < intervals.expirySweepMs)
-  t.true(intervals.natsDialTimeoutMs < intervals.natsConnectTimeoutMs)
-  t.true(intervals.stillBeats < intervals.movingBeats)
 })

@@ -12,7 +12,7 @@ import type { CacheReplica } from '../../node/replica/cache-replica.js'
 import { StoreError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
-import { timeSlicerOf } from '../../engine/time-slices.js'
+import { timeSlicerOf, TURN_BUDGET_MS } from '../../engine/time-slices.js'
 import { guardedPorts } from '../../node/guards/ports.js'
 import { systemPorts } from '../../node/system.js'
 import { RequestServer } from '../../pubsub/server/request-server.js'
@@ -199,7 +199,7 @@ function slowDisk (disk: MemoryDisk, atEnd: () => void): () => Store {
     const shards = store.shards.bind(store)
     store.shards = function* () {
       for (const shard of shards()) {
-        const endMs = performance.now() + intervals.turnBudgetMs + 1
+        const endMs = performance.now() + TURN_BUDGET_MS + 1
         while (performance.now() < endMs) { /* reads */ }
         yield shard
       }
@@ -242,7 +242,7 @@ function leaping () {
   let workedMs = 0
   const monotonicMs = (): number => performance.now() + workedMs
   const work = (budgets: number): void => {
-    workedMs += budgets * intervals.turnBudgetMs
+    workedMs += budgets * TURN_BUDGET_MS
   }
   return { ports: { ...systemPorts, clock: { ...systemPorts.clock, monotonicMs } }, work }
 }
@@ -388,7 +388,7 @@ test.serial('a read behind many others ends with its time or its signal (SPEC K5
       served++
       work(1)
     }))
-  const timeoutMs = 10 * intervals.turnBudgetMs
+  const timeoutMs = 10 * TURN_BUDGET_MS
   const ending = new AbortController()
   const reads = [
     t.throwsAsync(cache.getMany(['k'], { timeoutMs }), { code: 'TIMEOUT' }),

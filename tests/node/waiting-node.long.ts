@@ -1,7 +1,8 @@
 /** A node that starts before its NATS server. */
 import test, { type ExecutionContext } from 'ava'
-import { intervals } from '../../engine/timing.js'
 import { openNode, type MillpondEvent, type NodeConfig } from '../../index.js'
+import { READY_REPORT_MS } from '../../node/wiring.js'
+import { NATS_CONNECT_TIMEOUT_MS } from '../../replication/nats/dialer.js'
 import { waitFor } from '../../verification/testing/support.js'
 import { LONG_MS, serverFor } from '../replication/transport/nats/servers.js'
 import { freePort } from '../support/nats-server.js'
@@ -29,7 +30,7 @@ async function starting (t: ExecutionContext, more: Partial<NodeConfig> = {}) {
 
 test('a node waits for NATS beyond the timeout of a client, and says so (SPEC N4)', async t => {
   const { port, waits, opening, waited } = await starting(t)
-  await waited(2 + Math.floor(intervals.natsConnectTimeoutMs / intervals.readyReportMs))
+  await waited(2 + Math.floor(NATS_CONNECT_TIMEOUT_MS / READY_REPORT_MS))
   t.regex(JSON.stringify(waits[0]), /cannot connect to NATS at/)
   await serverFor(t, { port })
   await t.notThrowsAsync(opening)

@@ -18,7 +18,7 @@ import { temporaryFolder } from './stores/temporary-folder.js'
 const SMALL = limitsWith({
   maxBlockBytes: 1024,
   maxCommitBytes: 2048,
-  maxFoldAheadBytes: 2 ** 24,
+  maxCompactAheadBytes: 2 ** 24,
   minGrowingTailBytes: 1
 })
 const ONE = { shards: 1, groups: 1, limits: SMALL }
@@ -82,7 +82,7 @@ test('a compaction overtakes a writer that leaves it no time in any flush (SPEC 
 })
 
 test('a compaction waits for a store that is behind', t => {
-  const node = openShardSet(1, { ...ONE, limits: { ...SMALL, maxFoldAheadBytes: 60_000 } })
+  const node = openShardSet(1, { ...ONE, limits: { ...SMALL, maxCompactAheadBytes: 60_000 } })
   for (let i = 0; i < RECORDS; i++) node.put(`k${i}`, { text: 'x'.repeat(100) })
   for (let i = 0; i < 100; i++) node.shards.flush()
   t.true(node.persister.wantsSnapshot(0))

@@ -8,8 +8,8 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { checksum32 } from '../../engine/base/hash.js'
 import { decodeSnapshot, encodeSnapshot } from '../../engine/blocks/snapshot.js'
 import { limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
+import { EXPIRY_SWEEP_MS } from '../../replication/maintenance/maintenance.js'
 import { openSqliteStore } from '../../storage/stores/sqlite-store.js'
 import { fileOf, type Usage } from './cluster-nodes.js'
 import { CHAOS_CACHE, type Cluster } from './cluster.js'
@@ -409,7 +409,7 @@ export const clockScenarios: readonly Scenario[] = [{
       await watch
     }
     // A record that expires between the digests of two replicas would make them differ.
-    await sleep(TTL_MS + EARLY_MS + 3 * intervals.expirySweepMs)
+    await sleep(TTL_MS + EARLY_MS + 3 * EXPIRY_SWEEP_MS)
     const keys = [...written.keys()]
     const records = await cluster.cache.getMany(keys)
     const left = keys.filter((_, i) => records[i] !== undefined)

@@ -40,7 +40,7 @@ export function isStoring ({ inside }: NodeMachine): boolean {
   )
 }
 
-/** The journal of a broken transfer delays compaction for intervals.brokenTransferMs (SPEC R31). */
+/** The journal of a broken transfer delays compaction for BROKEN_TRANSFER_MS (SPEC R31). */
 export function hasOpenJournal ({ inside }: NodeMachine): boolean {
   return [...inside?.replicas.values() ?? []].some(({ replicator: { shards } }) =>
     [...shards.topology.allGroups()].flatMap(group => shards.topology.shardsOf(group))

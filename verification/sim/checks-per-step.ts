@@ -7,6 +7,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { Inside } from '../../node/wiring.js'
 import { ShardReader, type ReadResult } from '../../pubsub/consumer/shard-reader.js'
 import { cachesOf, decodeHeartbeat, type Member } from '../../replication/membership/heartbeat.js'
+import { MAX_PARTIAL_MESSAGES } from '../../replication/transport/envelope.js'
 import { Messenger } from '../../replication/transport/messenger.js'
 import { Violation } from './findings.js'
 import { patch, type Undo } from './patch.js'
@@ -73,7 +74,7 @@ export function checkBounds (
     messenger.requestsWaiting,
     limits.maxRequestsInFlight + limits.maxWritesInFlight
   )
-  assertWithin(machine, 'partial messages', messenger.partialMessages, limits.maxPartialMessages)
+  assertWithin(machine, 'partial messages', messenger.partialMessages, MAX_PARTIAL_MESSAGES)
   assertWithin(
     machine,
     'writes on their way',

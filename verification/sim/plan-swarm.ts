@@ -6,8 +6,8 @@
  * Ranges of higher seeds add features: cold shards, zones, placement changes, scrubs, splits and
  * regions.
  */
-import { behindTimeoutMs } from '../../engine/timing.js'
 import { Generations } from '../../engine/topology/topology.js'
+import { behindTimeoutMs } from '../../pubsub/consumer/scope.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import type { Locality } from '../../replication/membership/placement.js'
 import { mixesOf, withFields, withoutMemoryLoss, type Mix } from './plan-mixes.js'

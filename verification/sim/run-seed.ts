@@ -3,7 +3,7 @@
  * within a bounded time all replicas must agree, every guaranteed write must be present, and every
  * queue must be empty.
  */
-import { intervals } from '../../engine/timing.js'
+import { BROKEN_TRANSFER_MS } from '../../replication/repair/diff-transfer.js'
 import { watchPolling, watchMemberHeartbeats, resourceCountsOf,
   type ResourceCounts } from './checks-per-step.js'
 import { notConverged, notYetUnset, finalRecords, watchLogging } from './checks-replicas.js'
@@ -248,7 +248,7 @@ async function checkAtRest (world: World, plan: Plan): Promise<void> {
   await world.scheduler.run(() => world.scheduler.nowMs >= foldsEndMs || !nodes.some(isStoring))
   const left = unsettled(world, plan)
   if (left !== null) throw left
-  const journalsEndMs = world.scheduler.nowMs + intervals.brokenTransferMs
+  const journalsEndMs = world.scheduler.nowMs + BROKEN_TRANSFER_MS
   while (world.scheduler.nowMs < journalsEndMs && nodes.some(hasOpenJournal)) {
     await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
   }

@@ -1,8 +1,8 @@
 /** How often `consume --until-idle` reads again, with a link whose answers the test times. */
 import test from 'ava'
-import { IdleEndCheck } from '../../../cli/commands/consume.js'
-import { intervals } from '../../../engine/timing.js'
-import { limits, type MillpondEvent } from '../../../index.js'
+import { IdleEndCheck, MAX_UNTIL_IDLE_ROUNDS,
+  STALLED_REPLY_MS } from '../../../cli/commands/consume.js'
+import { type MillpondEvent } from '../../../index.js'
 
 type Round = 'well' | 'slow' | 'cut'
 
@@ -17,7 +17,7 @@ async function roundsOf (...kinds: Round[]) {
       for (const connected of [false, true]) onEvent({ type: 'connection', connected })
     }
     onEvent({ type: 'consumer-ended', why: 'idle' })
-    const delaysMs = kind === 'slow' ? [intervals.heldUpAnswerMs + 1] : []
+    const delaysMs = kind === 'slow' ? [STALLED_REPLY_MS + 1] : []
     const has = (): Promise<boolean> => {
       nowMs += delaysMs.pop() ?? 0
       return Promise.resolve(false)
@@ -40,8 +40,8 @@ test('a link that is always slow takes two rounds, and leaves a doubt (SPEC I4)'
 
 test('a link that is lost in each round is given up (SPEC I4)', async t => {
   const { rounds, unread } = await roundsOf('cut')
-  t.is(rounds, limits.maxUntilIdleRounds)
+  t.is(rounds, MAX_UNTIL_IDLE_ROUNDS)
   t.regex(String(unread), /lost or stalled in each of 5 attempts/)
-  const allButLast = Array<Round>(limits.maxUntilIdleRounds - 1).fill('cut')
+  const allButLast = Array<Round>(MAX_UNTIL_IDLE_ROUNDS - 1).fill('cut')
   t.like(await roundsOf(...allButLast, 'well'), { rounds, unread: undefined })
 })

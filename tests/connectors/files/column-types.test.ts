@@ -2,8 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
 import * as fc from 'fast-check'
-import { readRows, type RowSource } from '../../../connectors/files/rows.js'
-import { limits } from '../../../engine/limits.js'
+import { readRows, MAX_CSV_SAMPLE_CHARACTERS,
+  type RowSource } from '../../../connectors/files/rows.js'
 import { collect, ingested } from './input-files.js'
 
 async function column (
@@ -79,7 +79,7 @@ test('a column of text may have cells such as 10% or $5', async t => {
 test('a cell after the sample stops the file if it would have changed the type', async t => {
   const late = (early: string, ...cells: string[]) =>
     ingested(
-      `sku,a,c\n${`S,${early},${'x'.repeat(limits.maxCsvSampleCharacters / 8)}\n`.repeat(8)}${
+      `sku,a,c\n${`S,${early},${'x'.repeat(MAX_CSV_SAMPLE_CHARACTERS / 8)}\n`.repeat(8)}${
         cells.map(cell => `S,${cell},\n`).join('')
       }`
     )

@@ -3,7 +3,7 @@ import { pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Sink, type SinkOptions } from '../../../connectors/index.js'
 import { UnalignedMark } from '../../../connectors/mark.js'
-import { limits } from '../../../engine/limits.js'
+import { MAX_UNALIGNED_MARKS } from '../../../connectors/streams/sink.js'
 import type { Fields } from '../../../index.js'
 import { startCluster } from '../../support/cluster.js'
 import { markOf, numbersBelow } from '../common/pipelines.js'
@@ -39,7 +39,7 @@ test('events go on behind a bounded number of unaligned marks (SPEC P1)', async 
     })
   const running = pipeline(numbersBelow(20).flatMap(n => [put(n), mark()]), sink)
   await time.advance(1000)
-  t.deepEqual([sink.counts.written, written.length], [limits.maxUnalignedMarks, 1])
+  t.deepEqual([sink.counts.written, written.length], [MAX_UNALIGNED_MARKS, 1])
   slow.resolve()
   await time.wait(running)
   t.is(written.filter((count, i) => count > i).length, 20)

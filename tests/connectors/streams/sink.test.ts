@@ -2,6 +2,7 @@
 import { finished } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Sink, type SinkEvent, type SinkOptions } from '../../../connectors/index.js'
+import { MAX_EVENT_BYTES_IN_FLIGHT } from '../../../connectors/streams/sink.js'
 import { limits } from '../../../engine/limits.js'
 import { startCluster } from '../../support/cluster.js'
 
@@ -160,7 +161,7 @@ test('onFailed is given the event as it was, and is awaited (SPEC K11)', async t
 })
 
 test('large events are pushed back sooner, unless a number was asked for (SPEC K11)', async t => {
-  const text = 'x'.repeat(limits.maxEventBytesInFlight / 32)
+  const text = 'x'.repeat(MAX_EVENT_BYTES_IN_FLIGHT / 32)
   for (const [options, inFlight] of [[{}, 32], [{ maxInFlight: 40 }, 40]] as const) {
     const { sink, write, end } = await open(t, options)
     write(eventsOf(70, 70).map(({ key }) => ({ key, fields: { text } })))

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import { indexed, matches, parseWhere, type Condition, type Scalar,
+import { indexed, matches, parseWhere, MAX_QUERY_CONDITIONS, type Condition, type Scalar,
   type Where } from '../../../engine/query/query.js'
 import type { Fields } from '../../../engine/base/values.js'
 
@@ -124,7 +124,7 @@ const wrong: ReadonlyArray<
     message: /price\.in\[1\] is compared with a Object/
   }],
   ['too many conditions', Object.fromEntries(
-    Array.from({ length: limits.maxQueryConditions + 1 }, (_, i) => [`f${i}`, i])
+    Array.from({ length: MAX_QUERY_CONDITIONS + 1 }, (_, i) => [`f${i}`, i])
   ), { code: 'LIMIT_EXCEEDED', message: /33 fields, at most 32/ }],
   ['too many values', {
     n: { in: Array.from({ length: limits.maxQueryInValues + 1 }, (_, i) => i) }

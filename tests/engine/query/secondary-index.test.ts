@@ -2,7 +2,8 @@ import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { parseWhere, type IndexDeclaration, type Operators, type Scalar,
   type Where } from '../../../engine/query/query.js'
-import { SecondaryIndexes, type QueryPage } from '../../../engine/query/secondary-index.js'
+import { SecondaryIndexes, MAX_UNINDEXED_KEYS,
+  type QueryPage } from '../../../engine/query/secondary-index.js'
 import type { Fields, Value } from '../../../engine/base/values.js'
 import { rowOf } from '../../../engine/row/row.js'
 import { describeSeed, seededRandom } from '../../support/ports.js'
@@ -107,7 +108,7 @@ test('a record that changed without a word is not found by its old value', t => 
 
 test('a hammered key costs the index one update', t => {
   const index = open()
-  for (let i = 0; i < limits.maxUnindexedKeys * 2; i++) index.put('hot', { price: i })
+  for (let i = 0; i < MAX_UNINDEXED_KEYS * 2; i++) index.put('hot', { price: i })
   t.is(index.reads, 0)
   t.deepEqual(index.keys({ price: { gt: 5 } }), ['hot'])
   t.is(index.reads, 2, 'once for the index, once for the answer')
@@ -115,8 +116,8 @@ test('a hammered key costs the index one update', t => {
 
 test('keys waiting to be indexed fields are bounded (SPEC B1)', t => {
   const index = open()
-  for (let i = 0; i < limits.maxUnindexedKeys; i++) index.put(`k${i}`, { price: i })
-  t.is(index.reads, limits.maxUnindexedKeys)
+  for (let i = 0; i < MAX_UNINDEXED_KEYS; i++) index.put(`k${i}`, { price: i })
+  t.is(index.reads, MAX_UNINDEXED_KEYS)
 })
 
 test('the condition that leaves the fewest records is looked up, the others are checked', t => {
@@ -124,7 +125,7 @@ test('the condition that leaves the fewest records is looked up, the others are 
   for (let i = 0; i < 1000; i++) {
     put(`k${i}`, { country: i % 500 === 0 ? 'Malta' : 'France', price: i, size: i % 10 })
   }
-  const waiting = 1000 % limits.maxUnindexedKeys
+  const waiting = 1000 % MAX_UNINDEXED_KEYS
   t.is(page({ country: 'Malta', price: { gte: 0 } }, 10).looked, waiting + 2, 'the index is first')
   t.is(page({ country: 'Malta', price: { gte: 0 } }, 10).looked, 2)
   t.is(page({ country: 'France', price: { lt: 5 } }, 10).looked, 5)

@@ -1,7 +1,6 @@
 import test from 'ava'
 import { FairQueue } from '../../../node/lifecycle/node-server.js'
-import { intervals } from '../../../engine/timing.js'
-import { timeSlicerOf } from '../../../engine/time-slices.js'
+import { timeSlicerOf, TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 /** A queue whose turn is used up. */
@@ -11,7 +10,7 @@ function busy () {
   let workedMs = 0
   const ports = { ...plain, clock: { ...plain.clock, monotonicMs: () => time.nowMs + workedMs } }
   timeSlicerOf(ports).isOver()
-  workedMs += intervals.turnBudgetMs
+  workedMs += TURN_BUDGET_MS
   const done: string[] = []
   const chunk = (name: string, tookMs = 1) => () => {
     workedMs += tookMs

@@ -2,8 +2,7 @@
 import test from 'ava'
 import { Readiness } from '../../../node/lifecycle/local-node.js'
 import { StoreError } from '../../../engine/errors.js'
-import { intervals } from '../../../engine/timing.js'
-import { timeSlicerOf } from '../../../engine/time-slices.js'
+import { timeSlicerOf, TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import type { Store } from '../../../storage/store.js'
 import { MemoryDisk } from '../../../storage/stores/memory-store.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
@@ -111,7 +110,7 @@ test('a node that has to give way says that it is ready only while it is (SPEC R
   let lack: string | undefined
   const readiness = new Readiness(ports, () => lack)
   timeSlicerOf(ports).isOver()
-  workedMs += intervals.turnBudgetMs
+  workedMs += TURN_BUDGET_MS
   let isReady = false
   const ready = readiness.when({}).then(() => {
     isReady = true

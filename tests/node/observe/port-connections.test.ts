@@ -4,7 +4,9 @@ import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import test, { type ExecutionContext } from 'ava'
-import { health, limits, serveMetrics } from '../../../index.js'
+import { health, serveMetrics } from '../../../index.js'
+import { MAX_METRICS_CONNECTIONS,
+  MAX_HTTP_REQUEST_BYTES } from '../../../node/observe/metrics-server.js'
 import { waitFor } from '../../../verification/testing/support.js'
 
 const get = (path: string, more = ''): string => `GET ${path} HTTP/1.1\r\nhost: a\r\n${more}\r\n`
@@ -43,7 +45,7 @@ test.serial('at a full port the longest idle connection frees capacity (SPEC H8)
   await ask(stream, '/stream')
   idle.write('GET /li')
   const others: Socket[] = []
-  while (others.length < limits.maxMetricsConnections - 3) others.push(await open())
+  while (others.length < MAX_METRICS_CONNECTIONS - 3) others.push(await open())
   await ask(others.at(-1) as Socket, '/livez') // so the server has taken them all
   await ask(scraper, '/metrics')
   t.regex(await ask(await open(), '/livez'), /^HTTP\/1.1 200/)
@@ -75,10 +77,10 @@ for (const [name, row] of Object.entries(ROWS)) {
 test.serial('the bound on bytes is of one request, and not of a connection (SPEC H8)', async t => {
   const socket = await (await served(t))()
   const path = `/livez?${'x'.repeat(10_000)}`
-  for (let sent = 0; sent < 2 * limits.maxHttpRequestBytes; sent += path.length) {
+  for (let sent = 0; sent < 2 * MAX_HTTP_REQUEST_BYTES; sent += path.length) {
     t.regex(await ask(socket, path), /^HTTP\/1.1 200/)
   }
   socket.write(get('/stream', 'content-length: 1000000\r\n'))
-  socket.write(Buffer.alloc(limits.maxHttpRequestBytes))
+  socket.write(Buffer.alloc(MAX_HTTP_REQUEST_BYTES))
   await waitFor(() => socket.closed, 'the end of the connection')
 })

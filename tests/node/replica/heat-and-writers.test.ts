@@ -2,6 +2,7 @@
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { intervals } from '../../../engine/timing.js'
+import { DEPARTED_NODE_MS } from '../../../node/lifecycle/node-state.js'
 import type { CacheReplica } from '../../../node/replica/cache-replica.js'
 import { HotKeys } from '../../../node/replica/stats.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
@@ -64,7 +65,7 @@ test('a cut-off node calls no peer down, and a replaced one ages out (SPEC W7)',
   cluster.network.disconnect('a')
   await cluster.time.advance(200_000)
   t.deepEqual([states('a'), states('b')], [['b unknown', 'c unknown'], ['a down']])
-  await cluster.time.advance(intervals.departedNodeMs)
+  await cluster.time.advance(DEPARTED_NODE_MS)
   t.deepEqual([states('a'), states('b')], [['b unknown', 'c unknown'], undefined])
   cluster.network.reconnect('a')
   await cluster.time.advance(30_000)

@@ -5,8 +5,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import { intervals } from '../../../engine/timing.js'
-import { timeSlicerOf } from '../../../engine/time-slices.js'
+import { timeSlicerOf, TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { openNode } from '../../../node/open-node.js'
 import { openFile } from '../../../node/replica/open-store.js'
 import { systemPorts } from '../../../node/system.js'
@@ -56,7 +55,7 @@ test('on the event loop a checkpoint goes ahead of waiting requests (SPEC B6, S7
   let served = 0
   const requests = Array.from({ length: 20 }, () =>
     turns.run(() => {
-      nowMs += intervals.turnBudgetMs
+      nowMs += TURN_BUDGET_MS
       served++
     }))
   await store.commit(batch({ deltas: [{ shard: 0, delta: new Uint8Array(8) }] }))

@@ -5,20 +5,21 @@ import { limits } from '../../../engine/limits.js'
 import type { MergeResult } from '../../../engine/merge.js'
 import { intervals } from '../../../engine/timing.js'
 import { timeSlicerOf } from '../../../engine/time-slices.js'
-import { ParentSweep } from '../../../storage/split-sweep.js'
+import { ParentSweep, SPLIT_YIELD_FACTOR,
+  MAX_SPLIT_YIELD_MS } from '../../../storage/split-sweep.js'
 import { CACHE, Cluster } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'
 import { FIRST, splitCluster } from './split-cluster.js'
 
-const { splitRestMs, splitYieldFactor, maxSplitYieldMs } = intervals
+const { splitPauseMs } = intervals
 /** Enough for several steps. */
 const KEYS = keysOf(1000)
 
 for (
   const [loop, lateMs, rests] of [
-    ['an idle', 1, [splitRestMs]],
-    ['a busy', 3, [splitRestMs, 2 * splitYieldFactor]],
-    ['an overloaded', 500, [splitRestMs, maxSplitYieldMs]]
+    ['an idle', 1, [splitPauseMs]],
+    ['a busy', 3, [splitPauseMs, 2 * SPLIT_YIELD_FACTOR]],
+    ['an overloaded', 500, [splitPauseMs, MAX_SPLIT_YIELD_MS]]
   ] as const
 ) {
   test(`on ${loop} event loop a split rests ${rests.join(' + ')} ms a step (SPEC R61)`, async t => {
@@ -112,5 +113,5 @@ test('a delta does not wait for long for an heir whose steps have no turn (SPEC 
   })
   const fromMs = clock.monotonicMs()
   await write(() => {})
-  t.true(clock.monotonicMs() - fromMs >= intervals.maxDeltaWaitForHeirMs)
+  t.true(clock.monotonicMs() - fromMs >= intervals.maxDeltaWaitForChildMs)
 })

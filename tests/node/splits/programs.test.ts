@@ -2,7 +2,6 @@
 import test from 'ava'
 import { CACHE } from '../../support/cluster.js'
 import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
-import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { ImportLog } from '../../../pubsub/admin/import.js'
 
@@ -60,7 +59,7 @@ test('a client goes back where a split was lost, and imports end (SPEC R67)', as
   await start('b')
   await cluster.time.until(() => cache.shardOf('k') < FIRST, 'the client to go back')
   t.is((await cluster.scan(cache)).size, 0)
-  const log = new ImportLog(() => 1, limits)
+  const log = new ImportLog(() => 1)
   log.follow(new Topology({ shards: 2, groups: 1, history: 's' }))
   t.throws(() => log.follow(new Topology({ shards: 1, groups: 1 })), { code: 'UNAVAILABLE' })
 })

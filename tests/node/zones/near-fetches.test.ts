@@ -1,6 +1,6 @@
 /** Whom a node fetches from, when it joins and when it repairs. */
 import test, { type ExecutionContext } from 'ava'
-import { limits } from '../../../engine/limits.js'
+import { MAX_BATCHES_TO_REPEAT } from '../../../replication/repair/repair-scheduler.js'
 import { crossesZones, hasRecords, keysOf, startZones, type ZonedCluster } from './zoned-cluster.js'
 
 const KEYS = keysOf(200)
@@ -62,7 +62,7 @@ async function missing (t: ExecutionContext, names: string[], batches: number) {
   return { cluster, keys }
 }
 
-const MANY = limits.maxBatchesToRepeat * 2
+const MANY = MAX_BATCHES_TO_REPEAT * 2
 
 test('a long gap is mended from a near holder, and crosses no zone (SPEC R41)', async t => {
   const { cluster, keys } = await missing(t, ['a1', 'b1', 'c1', 'c2'], MANY)

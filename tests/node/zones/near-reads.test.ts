@@ -1,7 +1,9 @@
 /** Which replicas the reads and consumers of clients and nodes ask. */
 import test, { type ExecutionContext } from 'ava'
-import { intervals, lateHeartbeatMs } from '../../../engine/timing.js'
+import { intervals } from '../../../engine/timing.js'
 import type { Cache } from '../../../node/cache/cache.js'
+import { NEAR_AGAIN_MS } from '../../../pubsub/consumer/scope.js'
+import { lateHeartbeatMs } from '../../../replication/membership/placement.js'
 import { CACHE } from '../../support/cluster.js'
 import { keysOf, placeOf, SIX, startZones, type ZonedCluster } from './zoned-cluster.js'
 
@@ -93,7 +95,7 @@ test('a consumer polls in its zone, and goes back there after a restart (SPEC R4
   cluster.kill('c1')
   t.deepEqual((await polled()).filter(node => node !== 'c1'), ['a1', 'b1'])
   await cluster.start('c1')
-  await cluster.time.advance(intervals.nearAgainMs)
+  await cluster.time.advance(NEAR_AGAIN_MS)
   t.deepEqual(await polled(), ['c1'])
   await cluster.time.wait(Promise.all([consumer.return(), reading]))
 })

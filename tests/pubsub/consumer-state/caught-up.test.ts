@@ -4,7 +4,7 @@ import { limits } from '../../../engine/limits.js'
 import { hintCheckIntervalMs } from '../../../engine/timing.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import { CaughtUp } from '../../../pubsub/consumer/shard-reader.js'
+import { CaughtUp, MAX_UNSURE_AT_HINT } from '../../../pubsub/consumer/shard-reader.js'
 import { MemberShare } from '../../../pubsub/consumer/share.js'
 
 test('a member is not caught up while an assignment waits for its next batch (SPEC C17)', t => {
@@ -30,7 +30,7 @@ test('many shards of an unproven replica are not all asked for at each hint (SPE
   let nowMs = 0
   const ports = { clock: { monotonicMs: () => nowMs } }
   const context = { limits, pace: () => pace, ports } as unknown as ConsumerContext
-  const unproven = Array.from({ length: limits.maxUnsureAtHint + 1 }, (_, shard) => shard)
+  const unproven = Array.from({ length: MAX_UNSURE_AT_HINT + 1 }, (_, shard) => shard)
   const caughtUp = new CaughtUp({ shardCount: unproven.length, share: undefined })
   const asked = [0, 1, hintCheckIntervalMs(pace)].map(atMs => {
     nowMs = atMs

@@ -3,8 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { pause } from '../../../engine/async/timers.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { startCluster } from '../../support/cluster.js'
-import { intervals } from '../../../engine/timing.js'
-import { RequestSlots } from '../../../pubsub/pacing.js'
+import { RequestSlots, POLL_SLOT_MS } from '../../../pubsub/pacing.js'
 import { AwaitedNodes } from '../../../pubsub/client/request-client.js'
 import type { Transport } from '../../../replication/transport/transport.js'
 import { VirtualTime } from '../../support/virtual-time.js'
@@ -69,7 +68,7 @@ test('neither a silent replica nor a consumer that ends keeps a slot (SPEC C20)'
   const last = slots.run(staying.signal, () => Promise.resolve(time.nowMs))
   ending.abort()
   await t.throwsAsync(ended, { code: 'ABORTED' })
-  t.is(await time.wait(last), intervals.askingSlotMs)
+  t.is(await time.wait(last), POLL_SLOT_MS)
 })
 
 test('over a long link more consumers ask at once (SPEC C20)', async t => {
@@ -114,7 +113,7 @@ test('no further consumer asks a slow replica, unless another is silent (SPEC C2
     const ask = async (): Promise<void> => {
       const ended = awaited.asked('slow')
       most = Math.max(most, ++asking)
-      freeMs = Math.max(freeMs, time.nowMs) + intervals.askingSlotMs * 0.6
+      freeMs = Math.max(freeMs, time.nowMs) + POLL_SLOT_MS * 0.6
       await pause(ports.timers, freeMs - time.nowMs)
       asking--
       ended(true)

@@ -2,7 +2,8 @@
 import test from 'ava'
 import { intervals } from '../../../engine/timing.js'
 import { timeSlicerOf } from '../../../engine/time-slices.js'
-import { FlushSchedule } from '../../../replication/deltas/flush.js'
+import { FlushSchedule, FLUSH_PAUSE_FACTOR,
+  MAX_SPREAD_FLUSH_MS } from '../../../replication/deltas/flush.js'
 import { timingWith } from '../../support/timing.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
@@ -43,7 +44,7 @@ test('the longer a flush takes, the longer the next one is put off, within bound
     await time.advance(1)
     flushes.soon()
     await time.advance(1000)
-    const rest = Math.min(intervals.maxFlushRestMs, tookMs * intervals.flushRestFactor)
+    const rest = Math.min(intervals.maxFlushPauseMs, tookMs * FLUSH_PAUSE_FACTOR)
     t.deepEqual(flushedMs, [0, Math.max(5, rest)])
   }
 })
@@ -96,7 +97,7 @@ test('a long flush gives way when the turn is over, and goes on in the next (SPE
   flushes.now()
   t.deepEqual(order.slice(6), ['flush 25'], 'whole, for a caller that waits for it')
   flushes.soon()
-  t.is(flushes.dueMs, clock.monotonicMs() + intervals.maxFlushRestMs, 'all its turns count')
+  t.is(flushes.dueMs, clock.monotonicMs() + intervals.maxFlushPauseMs, 'all its turns count')
 })
 
 // Such a reader had used the turn up each time, and nothing was ever published.
@@ -140,7 +141,7 @@ test('a flush of the program gives way, and ends although writes go on (SPEC B13
   const flushes = new FlushSchedule(
     { ports: { ...ports, clock }, timing: timingWith({}) },
     isOver => {
-      workedMs += intervals.maxSpreadFlushMs / 10
+      workedMs += MAX_SPREAD_FLUSH_MS / 10
       parts++
       return !isOver()
     }

@@ -2,8 +2,8 @@
 import test from 'ava'
 import { HybridClock } from '../../../engine/base/hlc.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { intervals } from '../../../engine/timing.js'
-import { ClusterTime } from '../../../replication/membership/cluster-time.js'
+import { ClusterTime, CLOCK_HEARTBEATS,
+  SILENT_CLOCK_MS } from '../../../replication/membership/cluster-time.js'
 
 const NOW_MS = 1_700_000_000_000
 const pace = () => ({ heartbeatMs: 500 })
@@ -68,7 +68,7 @@ test('a heartbeat that was late on its way does not make its clock slow', t => {
   hear('b')
   hear('b', -5000)
   t.is(off(), 0)
-  for (let i = 0; i < intervals.clockBeats; i++) hear('b', -5000)
+  for (let i = 0; i < CLOCK_HEARTBEATS; i++) hear('b', -5000)
   t.is(off(), -5000, 'a clock that was set back is followed')
 })
 
@@ -88,7 +88,7 @@ test('a node that has left counts for a while, and not for ever (SPEC T3)', t =>
   own.wrongMs = 1e9
   hear('b')
   hear('c')
-  own.nowMs += intervals.silentClockMs
+  own.nowMs += SILENT_CLOCK_MS
   time.check()
   t.is(off(), 0, 'cut off, it does not begin to go by its own clock')
   own.nowMs += 1

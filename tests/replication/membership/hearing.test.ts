@@ -1,6 +1,6 @@
 /** Silence is judged behind everything that has arrived. */
 import test from 'ava'
-import { intervals } from '../../../engine/timing.js'
+import { TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { HeartbeatQueue } from '../../../replication/membership/failure-detector.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
@@ -20,7 +20,7 @@ test('heartbeats that wait for their turn are read before silence is judged (R15
   const hear = (name: string): void =>
     hearing.take(() => {
       order.push(name)
-      spentMs += intervals.turnBudgetMs
+      spentMs += TURN_BUDGET_MS
     })
   for (const name of ['first', 'second', 'third']) hear(name)
   t.deepEqual(order, ['first'])
@@ -59,7 +59,7 @@ test('a late answer of the network vouches for no heartbeat that is unread (R19)
       unread++
       hearing.take(() => {
         unread--
-        spentMs += intervals.turnBudgetMs
+        spentMs += TURN_BUDGET_MS
       })
     }
   }
@@ -114,7 +114,7 @@ test('a node with fewer turns than heartbeats does not fall ever further behind 
     if (heartbeat === 180) hearing.caughtUp(1000, () => isJudged = true)
     hearing.take(() => {
       heard.push(heartbeat)
-      spentMs += intervals.turnBudgetMs
+      spentMs += TURN_BUDGET_MS
     })
     await time.advance(100)
   }

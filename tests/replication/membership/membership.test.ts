@@ -1,8 +1,10 @@
 /** Membership: who joins, who leaves and why, and what one node hears of its own name. */
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
+import { TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { helloLingerMs, heartbeatSoonMs, intervals } from '../../../engine/timing.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
+import { MAX_TIMING_REPORTS } from '../../../replication/membership/failure-detector.js'
 import { NO_FAULTS, InProcessNetwork } from '../../../replication/transport/in-process-network.js'
 import type { CacheState, Heartbeat } from '../../../replication/membership/heartbeat.js'
 import { Membership } from '../../../replication/membership/membership.js'
@@ -388,8 +390,8 @@ for (
     t.false(a.membership.members.has('ghost'))
     t.false(client.membership.members.has('ghost'))
     const told = take().filter(line => line.startsWith('timing-'))
-    t.true(told.length > 0 && told.length <= 2 * intervals.timingToldTimes, told.join())
-    await time.advance(2 * intervals.timingToldMs)
+    t.true(told.length > 0 && told.length <= 2 * MAX_TIMING_REPORTS, told.join())
+    await time.advance(2 * intervals.timingReportMs)
     t.like(a.membership.pace, { heartbeatMs: 100, failureTimeoutMs: 400 })
     t.true([...told, ...take()].includes('timing-agrees'), 'the end of it is told, if late')
   })
@@ -444,7 +446,7 @@ test('members that come or fall silent at once are spread over turns (SPEC B6)',
   await time.advance(1000)
   t.is(a.membership.members.size, 0)
   const most = Math.max(...turns.map(each => turns.filter(other => other === each).length))
-  t.is(most, Math.ceil(intervals.turnBudgetMs / 4))
+  t.is(most, Math.ceil(TURN_BUDGET_MS / 4))
 })
 
 test('a machine that was suspended has not heard the others meanwhile (SPEC R19)', async t => {

@@ -8,7 +8,7 @@ import { startTimeOf, StartTimes, NameGuard } from '../../../replication/members
 const member = (id: string, beganMs: number, incarnation = 1) =>
   memberOf(id, heartbeatWith({ incarnation, beganMs }), 0)
 
-function startsOf (bounds: Partial<Record<'maxSilentNames' | 'maxNamesTold', number>> = {}) {
+function startsOf (bounds: Partial<Record<'maxSilentNames' | 'maxNamesReported', number>> = {}) {
   const clock = { nowMs: 0 }
   const starts = new StartTimes({
     clock: { monotonicMs: () => clock.nowMs, wallMs: () => 0 },
@@ -74,7 +74,7 @@ test('a name that fell silent twice began as late as it ever did (SPEC R17)', t 
 })
 
 test('names that are remembered and announced have a bound; the oldest go (SPEC B1)', t => {
-  const { starts } = startsOf({ maxSilentNames: 2, maxNamesTold: 1 })
+  const { starts } = startsOf({ maxSilentNames: 2, maxNamesReported: 1 })
   for (const id of ['x', 'y', 'z']) starts.fellSilent(member(id, 7))
   for (const id of ['z', 'y', 'x']) starts.greeted({ id, incarnation: 2 }, nobody)
   t.deepEqual(starts.toAnnounce(nobody, 100), { y: 7 }, 'x is forgotten, z makes room')

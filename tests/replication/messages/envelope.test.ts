@@ -2,7 +2,7 @@
 import test from 'ava'
 import { EnvelopeError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
-import { Assembler, decodePart, encodeParts, MESSAGE_KINDS, type MessageKind,
+import { Assembler, decodePart, encodeParts, MESSAGE_KINDS, MAX_PARTIAL_MESSAGES, type MessageKind,
   type Part } from '../../../replication/transport/envelope.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
 
@@ -115,7 +115,7 @@ test('a message missing a part never comes out, but a full repetition does (SPEC
 test('unfinished messages are bounded: the oldest is given up', t => {
   const assembler = new Assembler(limits)
   const message = (id: number): Uint8Array[] => partsOf('reply', id, content, 16 + 60)
-  for (let id = 0; id <= limits.maxPartialMessages; id++) {
+  for (let id = 0; id <= MAX_PARTIAL_MESSAGES; id++) {
     assembler.add('s', open(message(id)[0] as Uint8Array))
   }
   t.is(assembler.add('s', open(message(0)[1] as Uint8Array)), null)

@@ -1,8 +1,7 @@
 /** Answers leave whole, also where there is no capacity for them at once. */
 import test from 'ava'
 import { ConnectionError } from '../../../engine/errors.js'
-import { intervals } from '../../../engine/timing.js'
-import { ReplyQueue } from '../../../replication/transport/messenger.js'
+import { ReplyQueue, REPLY_WAIT_MS } from '../../../replication/transport/messenger.js'
 
 const LIMITS = {
   maxSmallReplyBytes: 2,
@@ -83,7 +82,7 @@ test('an answer that nobody waits for any more holds up no others', async t => {
   lane.send('a', parts(10, 5))
   lane.send('b', parts(5))
   lane.send('b', parts(5)) // the request was asked again
-  pass(intervals.replyWaitMs + 1)
+  pass(REPLY_WAIT_MS + 1)
   lane.send('c', parts(5))
   await turn()
   t.deepEqual([sent, givenUp], [['a10', 'a5', 'c5'], ['b']])

@@ -1,8 +1,7 @@
 /** How long tombstones wait for a transfer to another region. */
 import test from 'ava'
-import { intervals } from '../../../engine/timing.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { TombstonePins } from '../../../replication/maintenance/stability.js'
+import { TombstonePins, MAX_PURGE_DELAY_MS } from '../../../replication/maintenance/stability.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const ROUND_MS = 60_000
@@ -11,7 +10,7 @@ test('a shard is pins while its blocks are asked for, within a bound (SPEC R53)'
   const time = new VirtualTime(1)
   const timing = { requestTimeoutMs: 3000 } as CacheContext['timing']
   const pins = new TombstonePins({ ports: time.ports('eu1'), timing })
-  const rounds = intervals.maxSparedMs / ROUND_MS
+  const rounds = MAX_PURGE_DELAY_MS / ROUND_MS
   const [endless, ended]: [boolean[], boolean[]] = [[], []]
   pins.askedFor(1)
   for (let round = 0; round <= rounds + 1; round++) {

@@ -1,8 +1,8 @@
 /** When a difference between the digests of two replicas is worth an exchange. */
 import test from 'ava'
-import { intervals } from '../../../engine/timing.js'
 import type { HeldGroup } from '../../../replication/membership/heartbeat.js'
-import { DigestWatch } from '../../../replication/repair/repair-scheduler.js'
+import { DigestWatch,
+  ANY_DIFFERENCE_HEARTBEATS } from '../../../replication/repair/repair-scheduler.js'
 
 const theirs = (root: string): HeldGroup => ({ sequence: 1, root, cursorRoot: '', phase: 'ready' })
 
@@ -28,7 +28,7 @@ test('equal digests are no difference, and forget an earlier one', t => {
 
 test('a difference that a repair left as it was is repaired seldom', t => {
   const watch = new DigestWatch()
-  const seldom = intervals.movingBeats
+  const seldom = ANY_DIFFERENCE_HEARTBEATS
   t.deepEqual(heartbeats(watch, 2 + 2 * seldom), [2, 2 + seldom, 2 + 2 * seldom])
 })
 
@@ -48,16 +48,16 @@ test('another difference is repaired within two heartbeats, whatever came before
 test('a difference that keeps moving is repaired now and then', t => {
   const watch = new DigestWatch()
   const found = []
-  for (let heartbeat = 1; heartbeat <= 2 * intervals.movingBeats; heartbeat++) {
+  for (let heartbeat = 1; heartbeat <= 2 * ANY_DIFFERENCE_HEARTBEATS; heartbeat++) {
     if (watch.differs('p', 0, theirs(`x${heartbeat}`), 'y', '')) found.push(heartbeat)
   }
-  t.deepEqual(found, [intervals.movingBeats, 2 * intervals.movingBeats])
+  t.deepEqual(found, [ANY_DIFFERENCE_HEARTBEATS, 2 * ANY_DIFFERENCE_HEARTBEATS])
 })
 
 test('a peer that still has the last common root is left to ask itself (SPEC R4)', t => {
   const watch = new DigestWatch()
   heartbeats(watch, 1, 'x', 'x')
-  t.deepEqual(heartbeats(watch, intervals.movingBeats), [intervals.movingBeats])
+  t.deepEqual(heartbeats(watch, ANY_DIFFERENCE_HEARTBEATS), [ANY_DIFFERENCE_HEARTBEATS])
   heartbeats(watch, 1, 'x', 'x')
   watch.lost(0)
   t.deepEqual(heartbeats(watch, 2), [2], 'this node may have less than then')

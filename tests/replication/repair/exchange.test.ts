@@ -1,11 +1,11 @@
 /** One exchange: what its caller may rely on afterwards. */
 import test from 'ava'
 import { encodeStateVector } from '../../../engine/base/state-vector.js'
+import { TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { NO_HORIZON } from '../../../engine/tombstones/horizon.js'
 import { startOf } from '../../../engine/cursor.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import { intervals } from '../../../engine/timing.js'
 import { systemPorts } from '../../../node/system.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { Exchange, ExchangeParts } from '../../../replication/repair/exchange.js'
@@ -27,7 +27,7 @@ function contextOf (): CacheContext {
     onEvent: () => {},
     ports: {
       ...systemPorts,
-      clock: { wallMs: () => nowMs, monotonicMs: () => nowMs += intervals.turnBudgetMs }
+      clock: { wallMs: () => nowMs, monotonicMs: () => nowMs += TURN_BUDGET_MS }
     }
   } as unknown as CacheContext
 }

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { RemoteError, UnavailableError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
-import { intervals } from '../../../engine/timing.js'
+import { TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { systemPorts } from '../../../node/system.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
@@ -97,7 +97,7 @@ async function mergedByTurn (bytes: number): Promise<number[]> {
   let [left, nowMs, isNewTurn] = [40, 0, true]
   const repairs = new RepairScheduler({
     limits,
-    ports: { ...systemPorts, clock: { monotonicMs: () => nowMs += intervals.turnBudgetMs } },
+    ports: { ...systemPorts, clock: { monotonicMs: () => nowMs += TURN_BUDGET_MS } },
     membership: { members: new Map([['b', {}]]) }
   } as unknown as CacheContext, {
     held: { phase: () => 'ready' },

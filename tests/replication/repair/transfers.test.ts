@@ -2,11 +2,12 @@
 import test from 'ava'
 import { TimeoutError } from '../../../engine/errors.js'
 import { limits as usual } from '../../../engine/limits.js'
-import { intervals, type Timing } from '../../../engine/timing.js'
+import type { Timing } from '../../../engine/timing.js'
 import { blocksOfDiff, decodePosition } from '../../../replication/peers/shard-diffs.js'
 import { tombstoneChunk } from '../../../replication/peers/peer-protocol.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
-import { Transfers, type TransfersParts } from '../../../replication/repair/diff-transfer.js'
+import { Transfers, BROKEN_TRANSFER_MS,
+  type TransfersParts } from '../../../replication/repair/diff-transfer.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 import { del, dump, openShard, put } from '../../engine/shards.js'
 
@@ -63,7 +64,7 @@ function loseThird (request: number): void {
 const RETURNS = [
   ['goes on where it stopped', 0, 1, RECORDS - 2],
   ['goes on at another life of its peer', 0, 3, RECORDS - 2],
-  ['is forgotten after a while', intervals.brokenTransferMs + 1, 1, RECORDS]
+  ['is forgotten after a while', BROKEN_TRANSFER_MS + 1, 1, RECORDS]
 ] as const
 for (const [title, afterMs, incarnation, requests] of RETURNS) {
   test(`a transfer that broke off ${title} (SPEC R28)`, async t => {

@@ -1,9 +1,10 @@
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import { intervals } from '../../../engine/timing.js'
+import { TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { ExpirySweep, type ExpirySweepParts } from '../../../replication/maintenance/maintenance.js'
+import { ExpirySweep, EXPIRY_SWEEP_MS,
+  type ExpirySweepParts } from '../../../replication/maintenance/maintenance.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 /** The shards that are looked at before a second round is due. Each takes a whole turn. */
@@ -11,7 +12,7 @@ async function sweptWith (expiredInEach: number): Promise<number[]> {
   const time = new VirtualTime(1)
   const plain = time.ports('a')
   const swept: number[] = []
-  const monotonicMs = (): number => time.nowMs + swept.length * intervals.turnBudgetMs
+  const monotonicMs = (): number => time.nowMs + swept.length * TURN_BUDGET_MS
   const context = {
     limits,
     topology: new Topology({ shards: 4, groups: 2 }),
@@ -25,7 +26,7 @@ async function sweptWith (expiredInEach: number): Promise<number[]> {
   const held = { all: [0, 1], phase: () => 'ready', owners: () => [] }
   const parts = { held, shards: { expire } } as unknown as ExpirySweepParts
   const sweep = new ExpirySweep(context as unknown as CacheContext, parts)
-  await time.advance(intervals.expirySweepMs * 1.9)
+  await time.advance(EXPIRY_SWEEP_MS * 1.9)
   sweep.close()
   return swept
 }

@@ -7,6 +7,7 @@ import { limits } from '../../../engine/limits.js'
 import { changesSince } from '../../../engine/changes.js'
 import { forgottenAt, startOf, type Cursor } from '../../../engine/cursor.js'
 import { isTombstone } from '../../../engine/tombstones/purge-rules.js'
+import { MAX_IDLE_INCARNATIONS } from '../../../replication/maintenance/tombstone-gc.js'
 import { InProcessNetwork } from '../../../replication/transport/in-process-network.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 import { alike, openReplica, type Replica } from '../../support/replica.js'
@@ -120,7 +121,7 @@ test('an incarnation is kept for a consumer group that has not read it (SPEC C11
   let { b } = opened
   const slow = readAll(a)
   a.replicator.writes.commitCursor(0, 'slow', slow)
-  const incarnations = limits.maxIdleIncarnations + 2
+  const incarnations = MAX_IDLE_INCARNATIONS + 2
   for (let incarnation = 0; incarnation < incarnations; incarnation++) {
     await b.put('stays', incarnation)
     await time.until(() => alike([a, b]), 'equal replicas', 20_000)

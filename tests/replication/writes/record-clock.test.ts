@@ -2,7 +2,7 @@
 import test from 'ava'
 import { HybridClock } from '../../../engine/base/hlc.js'
 import { limits } from '../../../engine/limits.js'
-import { RecordClock } from '../../../replication/writes/write-versions.js'
+import { RecordClock, MIN_RECENT_WRITES } from '../../../replication/writes/write-versions.js'
 
 const NOW_MS = 1_700_000_000_000
 const NOW = NOW_MS * 1000
@@ -46,7 +46,7 @@ test('keys that the clock has passed free capacity for others (SPEC T2)', t => {
 
 test('a write is remembered for the next event while many keys pass (SPEC T6)', t => {
   const { time, records } = world()
-  for (let i = 0; i < limits.minRecentWrites * 5; i++) {
+  for (let i = 0; i < MIN_RECENT_WRITES * 5; i++) {
     time.ms = NOW_MS + i + 0.5
     const version = records.next(`k${i}`)
     records.next('other')

@@ -1,8 +1,7 @@
 /** The memory of a replica for batches of writes: it tells every copy, and keeps no more. */
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
-import { intervals } from '../../../engine/timing.js'
-import { BatchDeduplicator } from '../../../replication/writes/write-server.js'
+import { BatchDeduplicator, LATE_REMINDER_MS } from '../../../replication/writes/write-server.js'
 import { MISSING } from '../../../replication/transport/messenger.js'
 import type { WriteBatch, WriteOutcomes } from '../../../replication/writes/write-protocol.js'
 import { SimRandom } from '../../../verification/sim/random.js'
@@ -86,7 +85,7 @@ test('a writer that may wait is never forgotten for another one (SPEC R11)', t =
   t.is(send(1, { writer: 3 }), undefined, 'it has to wait for room')
   void send(1)
   t.is(log.length, 2)
-  wait(intervals.lateReminderMs + 1000)
+  wait(LATE_REMINDER_MS + 1000)
   void send(1, { writer: 3 })
   t.is(log.length, 3)
 })
@@ -95,7 +94,7 @@ test('a batch that ended long ago is not taken for one that has not come', t => 
   const { send, remind, log, wait } = replica()
   void send(1)
   void send(3, { first: 1 })
-  wait(intervals.lateReminderMs + 1000)
+  wait(LATE_REMINDER_MS + 1000)
   void send(1, { writer: 2 })
   t.is(remind(1), undefined)
   t.is(send(3, { first: 1 }), undefined)

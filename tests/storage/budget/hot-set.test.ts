@@ -1,9 +1,8 @@
 /** The hit rate of the hot set, beside LRU and the W-TinyLFU of `transitory`. */
 import test from 'ava'
 import { BoundedCache } from 'transitory'
-import { HotSet } from '../../../storage/spilling/memory-budget.js'
+import { HotSet, MIN_RESIDENCE_MS } from '../../../storage/spilling/memory-budget.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
-import { intervals } from '../../../engine/timing.js'
 
 const [IDS, BYTES, USES] = [10_000, 10_000, 200_000]
 
@@ -59,9 +58,9 @@ test('a large shard has to outdo all that go for it, once they have had their ti
     hot.admit(id, 100, 0)
   }
   hot.use(3, 20)
-  t.false(hot.admit(3, 200, intervals.minResidenceMs))
+  t.false(hot.admit(3, 200, MIN_RESIDENCE_MS))
   hot.use(3, 20)
-  t.false(hot.admit(3, 200, intervals.minResidenceMs - 1))
-  t.true(hot.admit(3, 200, intervals.minResidenceMs))
+  t.false(hot.admit(3, 200, MIN_RESIDENCE_MS - 1))
+  t.true(hot.admit(3, 200, MIN_RESIDENCE_MS))
   t.deepEqual([out, hot.bytes], [[0, 1], 300])
 })

@@ -15,7 +15,7 @@ const limits = limitsWith({
   maxBlockBytes: 1024,
   maxExcerptItems: 40,
   maxColdDeltas: 12,
-  maxFoldAheadBytes: 2048
+  maxCompactAheadBytes: 2048
 })
 
 function callOf (cache: Cache, random: SimRandom, n: number): Promise<unknown> {

@@ -14,7 +14,7 @@ const limits = limitsWith({
   maxBlockBytes: 2048,
   maxExcerptItems: 50,
   maxMergedAtOnceBytes: 512,
-  maxFoldAheadBytes: 2048
+  maxCompactAheadBytes: 2048
 })
 const COLLECTING = { tombstoneMinAgeMs: 1000, collectIntervalMs: 1000 }
 

@@ -1,8 +1,7 @@
 import test from 'ava'
 import { ColdReadScheduler } from '../../../storage/spilling/context.js'
-import { TimeSlicer } from '../../../engine/time-slices.js'
+import { TimeSlicer, TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { VirtualTime } from '../../support/virtual-time.js'
-import { intervals } from '../../../engine/timing.js'
 
 test('a commit and a hurried read wait for one cold read, not for all (SPEC B6)', async t => {
   const time = new VirtualTime(1)
@@ -12,7 +11,7 @@ test('a commit and a hurried read wait for one cold read, not for all (SPEC B6)'
   const turns = new TimeSlicer({ timers, clock: { ...clock, monotonicMs } })
   const cold = new ColdReadScheduler(turns)
   const chunk = (name: string) => (): void => {
-    done.workedMs += intervals.turnBudgetMs
+    done.workedMs += TURN_BUDGET_MS
     done.order += name
   }
   const reads = ['a', 'b', 'c', 'd', 'e'].map((name, shard) => cold.of(shard)(chunk(name)))

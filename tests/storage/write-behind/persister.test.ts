@@ -5,10 +5,11 @@ import { ClosedError, StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import type { Timer, Timers } from '../../../engine/ports.js'
 import { intervals } from '../../../engine/timing.js'
-import { TimeSlicer } from '../../../engine/time-slices.js'
+import { TimeSlicer, TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { systemPorts } from '../../../node/system.js'
 import { openMemoryStore } from '../../../storage/stores/memory-store.js'
-import { Persister, type PersisterEvent } from '../../../storage/write-behind.js'
+import { Persister, MAX_UNSTORED_BYTES, MIN_STORE_RETRY_MS,
+  type PersisterEvent } from '../../../storage/write-behind.js'
 import type { Store, StoreBatch } from '../../../storage/store.js'
 import { batch, bytesOf, readAll } from '../../../verification/testing/support.js'
 import { runsWithinBudget } from '../../support/properties.js'
@@ -269,7 +270,7 @@ test('it is known when everything that was queued at a moment is durable (SPEC R
   store.verdicts = ['fail']
   await timers.advance(STORE_MS)
   t.false(persister.isDurable(second))
-  await timers.advance(intervals.minStoreRetryMs)
+  await timers.advance(MIN_STORE_RETRY_MS)
   t.true(persister.isDurable(second))
 })
 
@@ -317,7 +318,7 @@ test('a failed commit rejects its waiters, and is tried again in order (SPEC S4)
     0: {
       type: 'store-commit-failed',
       failures: 1,
-      retryMs: intervals.minStoreRetryMs,
+      retryMs: MIN_STORE_RETRY_MS,
       unstoredBytes: 1
     }
   })
@@ -326,10 +327,10 @@ test('a failed commit rejects its waiters, and is tried again in order (SPEC S4)
   const later = watch(persister.synced())
   t.deepEqual(
     timers.pendingDelaysMs,
-    [intervals.minStoreRetryMs],
+    [MIN_STORE_RETRY_MS],
     'who comes during the pause waits for its end'
   )
-  await timers.advance(intervals.minStoreRetryMs)
+  await timers.advance(MIN_STORE_RETRY_MS)
   t.is(later.outcome, 'ok')
   t.deepEqual(deltasOf(store, 1), [1, 2])
   t.deepEqual(events.slice(1), [{ type: 'store-committed', bytes: 2 }, {
@@ -350,7 +351,7 @@ test('who came while a commit ran that then failed gets the next attempt', async
   await store.release()
   t.true(first.outcome instanceof StoreError)
   t.is(second.outcome, 'waiting')
-  await timers.advance(intervals.minStoreRetryMs)
+  await timers.advance(MIN_STORE_RETRY_MS)
   t.is(second.outcome, 'ok')
   t.deepEqual(deltasOf(store, 1), [1, 2])
 })
@@ -373,7 +374,7 @@ test('the pause between attempts grows to its bound, and starts over after a suc
   store.verdicts = ['fail']
   persister.delta(1, bytesOf(2))
   await timers.advance(STORE_MS)
-  t.deepEqual(timers.pendingDelaysMs, [intervals.minStoreRetryMs])
+  t.deepEqual(timers.pendingDelaysMs, [MIN_STORE_RETRY_MS])
 })
 
 test('when the second half of a commit fails, the first half is not stored again', async t => {
@@ -386,7 +387,7 @@ test('when the second half of a commit fails, the first half is not stored again
   t.is(persister.unstoredBytes, 1)
   persister.delta(1, bytesOf(3))
   persister.delta(2, bytesOf(4))
-  await timers.advance(intervals.minStoreRetryMs)
+  await timers.advance(MIN_STORE_RETRY_MS)
   t.deepEqual(deltasOf(store, 1), [2, 3])
   t.deepEqual(deltasOf(store, 2), [1, 4])
 })
@@ -400,7 +401,7 @@ test('a snapshot or drop coming after a failure replaces what was to be tried ag
   await timers.advance(STORE_MS)
   persister.snapshot(1, bytesOf(10))
   persister.drop(2)
-  await timers.advance(intervals.minStoreRetryMs)
+  await timers.advance(MIN_STORE_RETRY_MS)
   t.deepEqual(store.batches, [
     batch({ drops: [2], snapshots: [{ shard: 1, snapshot: bytesOf(10) }] })
   ])
@@ -408,7 +409,7 @@ test('a snapshot or drop coming after a failure replaces what was to be tried ag
 
 test('too much in the queue is stored at once and shows as a backlog until it is', async t => {
   const { timers, persister } = create()
-  const half = new Uint8Array(limits.maxUnstoredBytes / 2)
+  const half = new Uint8Array(MAX_UNSTORED_BYTES / 2)
   persister.delta(1, half)
   persister.delta(1, half)
   t.false(persister.backlogged)
@@ -422,12 +423,12 @@ test('too much in the queue is stored at once and shows as a backlog until it is
 test('a writer is not held up for a store that fails: it would wait for nothing', async t => {
   const { store, timers, persister } = create()
   store.verdicts = ['fail', 'ok']
-  persister.delta(1, new Uint8Array(limits.maxUnstoredBytes + 1))
+  persister.delta(1, new Uint8Array(MAX_UNSTORED_BYTES + 1))
   t.true(persister.backlogged)
   await timers.advance(0)
-  t.true(persister.unstoredBytes > limits.maxUnstoredBytes)
+  t.true(persister.unstoredBytes > MAX_UNSTORED_BYTES)
   t.false(persister.backlogged)
-  await timers.advance(intervals.minStoreRetryMs)
+  await timers.advance(MIN_STORE_RETRY_MS)
   t.is(persister.unstoredBytes, 0)
 })
 
@@ -442,7 +443,7 @@ test('whoever waits for a failed commit is told that the write may stand (SPEC K
 
 test('a store is given a bounded part at a time, in order, with a turn between', async t => {
   const { store, timers, persister } = create()
-  store.commitMs = intervals.turnBudgetMs
+  store.commitMs = TURN_BUDGET_MS
   const half = new Uint8Array(limits.maxCommitBytes / 2)
   for (let shard = 0; shard < 3; shard++) persister.delta(shard, half)
   persister.snapshot(3, new Uint8Array(limits.maxCommitBytes + 1))
@@ -490,7 +491,7 @@ test('a failure on the way keeps what was not stored yet (SPEC S4)', async t => 
   await timers.advance(0)
   t.true(synced.outcome instanceof Error)
   t.is(persister.unstoredBytes, 2 * whole.length)
-  await timers.advance(intervals.minStoreRetryMs)
+  await timers.advance(MIN_STORE_RETRY_MS)
   t.deepEqual(store.batches.map(({ deltas }) => deltas.map(({ shard }) => shard)), [[0], [1], [2]])
 })
 
@@ -551,7 +552,7 @@ test('a large shard may have a delta for each 256 bytes of its blocks (SPEC S3)'
 
 test('a compaction that waits for the store does not wait for the interval too', t => {
   const { persister, timers } = create()
-  persister.block(3, 0, new Uint8Array(limits.maxFoldAheadBytes))
+  persister.block(3, 0, new Uint8Array(limits.maxCompactAheadBytes))
   t.deepEqual(timers.pendingDelaysMs, [0])
 })
 
@@ -653,7 +654,7 @@ test('whatever fails, a shard is stored as it once was, and in the end as it is'
         if (what === 'fail') store.verdicts = ['fail']
         if (what === 'fail twice') store.verdicts = ['fail', 'fail']
         if (what === 'fail the second') store.verdicts = ['ok', 'fail']
-        if (what === 'wait') await timers.advance(intervals.minStoreRetryMs)
+        if (what === 'wait') await timers.advance(MIN_STORE_RETRY_MS)
         t.true(stored().every((content, at) => moments[at]?.has(content)))
       }
       store.verdicts = []
@@ -669,7 +670,7 @@ test('a commit does not wait behind a backlog of requests (SPEC S7)', async t =>
   let answered = 0
   const requests = Array.from({ length: 50 }, () =>
     turns.run(() => {
-      store.tookMs += intervals.turnBudgetMs
+      store.tookMs += TURN_BUDGET_MS
       answered++
     }))
   persister.delta(1, bytesOf(1))

@@ -10,7 +10,7 @@ for (const [load, most] of Object.entries(MOST_RECEIVED_BYTES_PER_SECOND)) {
     const scene = { nodes: 200, isBusy: load === 'busy' }
     const { receivedBytesPerSecond, heardShare } = await heartbeatCost(
       scene,
-      intervals.wholeEveryBeats
+      intervals.heartbeatsPerFull
     )
     t.is(heardShare, 1)
     t.true(receivedBytesPerSecond <= most, `${receivedBytesPerSecond} bytes/s`)

@@ -147,7 +147,7 @@ test('a partial heartbeat that no node writes is refused, and its base stays', t
 })
 
 test('bases are bounded, and those of silent incarnations that are no members are forgotten', t => {
-  const { writer, reader } = inStep(limitsWith({ maxMembers: 1, maxBeatBases: 2 }))
+  const { writer, reader } = inStep(limitsWith({ maxMembers: 1, maxHeartbeatBases: 2 }))
   for (const id of ['b', 'c']) {
     t.is(reader.read(id, encodeWhole(heartbeatOf(20, QUIET)), 0).is, 'read')
   }

@@ -2,13 +2,14 @@
 import type { Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
-import { intervals } from '../../../../engine/timing.js'
 import { openNode } from '../../../../index.js'
+import { NATS_CONNECT_TIMEOUT_MS,
+  NATS_DIAL_TIMEOUT_MS } from '../../../../replication/nats/dialer.js'
 import { waitFor } from '../../../../verification/testing/support.js'
 import { freePort } from '../../../support/nats-server.js'
 import { connectFor, listenFor, LONG_MS, serverFor, tlsFor, upstreamOf } from './servers.js'
 
-const SLOW_MS = intervals.natsDialTimeoutMs + 500
+const SLOW_MS = NATS_DIAL_TIMEOUT_MS + 500
 /** A test that waits for this timeout never ends. */
 const ENDLESS = { connectTimeoutMs: 3_600_000 }
 
@@ -27,7 +28,7 @@ test('a node waits longer than the default for its server', async t => {
   const port = await freePort()
   const nats = { servers: `nats://127.0.0.1:${port}` }
   const opening = openNode({ cluster: 'c', nats, caches: { x: { shards: 1 } }, ...ENDLESS })
-  await Promise.race([opening, sleep(intervals.natsConnectTimeoutMs + 500)])
+  await Promise.race([opening, sleep(NATS_CONNECT_TIMEOUT_MS + 500)])
   await serverFor(t, { port })
   await t.notThrowsAsync((await opening).close())
 })

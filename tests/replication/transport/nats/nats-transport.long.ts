@@ -5,9 +5,8 @@
 import { createServer, type AddressInfo, type Socket } from 'node:net'
 import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../../engine/limits.js'
-import { intervals } from '../../../../engine/timing.js'
 import { systemPorts } from '../../../../node/system.js'
-import { connectNats } from '../../../../replication/nats/nats-transport.js'
+import { connectNats, NATS_REFUSED_RETRY_MS } from '../../../../replication/nats/nats-transport.js'
 import type { NatsOptions } from '../../../../replication/nats/dialer.js'
 import type { Transport } from '../../../../replication/transport/transport.js'
 import { freePort, startNatsServer, type NatsServer } from '../../../support/nats-server.js'
@@ -85,7 +84,7 @@ function retryingSoon () {
       return retries
     },
     after: (delayMs: number, fn: () => void) => {
-      const isRetry = delayMs === intervals.natsRefusedRetryMs
+      const isRetry = delayMs === NATS_REFUSED_RETRY_MS
       if (isRetry) retries++
       return systemPorts.timers.after(isRetry ? 10 : delayMs, fn)
     }
