@@ -12,7 +12,7 @@ export interface Sample {
 }
 
 const [WIDTH, HEIGHT] = [440, 300]
-const [LEFT, RIGHT, TOP, BOTTOM] = [64, 420, 44, 250]
+const [LEFT, RIGHT, TOP, BOTTOM] = [72, 420, 44, 250]
 const LINES = [['kafka', 'Kafka', '#c2410c'], ['millpond', 'Millpond', '#1d4ed8']] as const
 
 const shown = (value: number): string => value.toLocaleString('en', { maximumFractionDigits: 1 })
