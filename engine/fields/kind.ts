@@ -5,8 +5,8 @@
  *
  * Each kind is one file that implements FieldKindDefinition (aggregates.ts, set.ts, sequenced.ts,
  * document.ts), and is listed in the registry (registry.ts). An incomplete definition does not
- * compile, so no code that handles field states can miss a kind. The rules that apply to all kinds
- * are in the registry's file too.
+ * compile. The rules that apply to all kinds are in the registry's file too. Some code outside this
+ * folder names single kinds, and CONTRIBUTING.md lists what a new kind must check there.
  */
 import type { Value } from '../base/values.js'
 import { describe } from '../checks/arguments.js'

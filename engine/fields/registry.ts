@@ -1,8 +1,8 @@
 /**
  * The registry of field kinds, and the functions that dispatch on it. Each kind has one line in
- * `Kinds` for its types, and one item in `KINDS` for its definition (kind.ts). Everything else is
- * derived from these two: the codes of field states, the kind of each operation, what a schema may
- * declare, and which kind is read if writers used a field as several.
+ * `Kinds` for its types, and one item in `KINDS` for its definition (kind.ts). From these two
+ * follow the codes of field states, the kind of each operation, what a schema may declare, and
+ * which kind is read if writers used a field as several.
  *
  * Invariants:
  * - Kinds are never reordered, and a new one goes last. Their order is their priority on read,

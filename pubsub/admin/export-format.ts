@@ -243,7 +243,10 @@ export function exportedOf (entries: readonly Entry[]): ExportedEntry[] {
     const { key, version, stamp, clears, shape: { names, set }, extra } = entry
     const fieldStates = fieldStatesOf(entry).flatMap((fieldState): ExportedClaim[] => {
       if (fieldState.kind === 'expiry') return []
-      if (!isAggregate(fieldState)) return [withoutUndefined(fieldState) as ExportedClaim]
+      if (!isAggregate(fieldState)) {
+        // A new kind fails to compile here. Add it to FieldStateSchema too, or import refuses it.
+        return [withoutUndefined(fieldState satisfies Pick<ExportedClaim, 'kind'>) as ExportedClaim]
+      }
       return aggregates.get(fieldState) ?? []
     })
     const parts = entry.hasFieldStates
