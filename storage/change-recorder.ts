@@ -67,9 +67,12 @@ export class ChangeRecorder {
       persister.delta(shard, update)
       return compactions.grown(shard, update.length)
     }
-    const { rows } = cold.context.table
+    const { coldMetadata } = cold.context.table
     persister.delta(shard, update)
-    rows.set(shard, metadataAfter(rows.get(shard), decodeUpdate(update, limits), limits))
+    coldMetadata.set(
+      shard,
+      metadataAfter(coldMetadata.get(shard), decodeUpdate(update, limits), limits)
+    )
     digests.changed(shard)
     cold.stored.appended(shard, update)
     cold.readers.appended(shard, update)

@@ -92,7 +92,7 @@ export class LongMerges {
     const { table, onDelta, onMerged } = this.#parts
     const { found, found: { shard }, before, steps, deltas } = merge
     if (this.#underWay.get(shard) !== merge) return false
-    table.warm(found)
+    table.markResident(found)
     try {
       const step = steps.next()
       if (step.done !== true) {

@@ -67,7 +67,7 @@ export class ShardSet {
   readonly context: ShardSetContext
   readonly topology: Topology
   readonly table: ShardTable
-  readonly rows: ColdShardMetadata
+  readonly coldMetadata: ColdShardMetadata
   readonly lineage: ShardLineage
   readonly materializer: Materializer
   readonly cursors: CommittedCursors
@@ -98,7 +98,7 @@ export class ShardSet {
       recordsOfCold: shard => this.#recordsOfCold(shard),
       onResident: found => this.cold?.onResident(found)
     })
-    this.rows = table.rows
+    this.coldMetadata = table.coldMetadata
     this.lineage = table.lineage
     this.indexes = new ShardIndexes(context.indexes ?? {}, table, limits)
     const digests = this.digests = new GroupDigests({
@@ -697,7 +697,7 @@ export class ShardSet {
   /** Reads no record. The facts of a cold shard are exact only without deltas and late blocks. */
   isKnownToLackTombstones (shard: number): boolean {
     if (!this.isSpilled(shard)) return this.at(shard).state === 'absent'
-    const { isExact, oldestTombstone } = this.rows.get(shard).facts
+    const { isExact, oldestTombstone } = this.coldMetadata.get(shard).facts
     return isExact && oldestTombstone === Infinity
   }
 

@@ -168,10 +168,10 @@ function isSmall ({ below, eras }: HorizonBounds): boolean {
 class Spilled {
   readonly state = 'cold'
 
-  constructor (private readonly rows: ColdShardMetadata, private readonly shard: number) {}
+  constructor (private readonly coldMetadata: ColdShardMetadata, private readonly shard: number) {}
 
   get facts (): ColdShard {
-    const row = this.rows.get(this.shard)
+    const row = this.coldMetadata.get(this.shard)
     const { records, liveEntries, newestVersion, oldestTombstone, nextExpiry } = row.facts
     const known = knownInMetadata(row)
     return {
@@ -417,7 +417,7 @@ export interface ShardTableParts {
 }
 
 export class ShardTable {
-  readonly rows: ColdShardMetadata
+  readonly coldMetadata: ColdShardMetadata
   readonly lineage: ShardLineage
   /** Shards that have ever had an expiring field. The expiry sweep skips all others. */
   readonly expiring = new Set<number>()
@@ -440,7 +440,7 @@ export class ShardTable {
   ) {
     this.#parts = parts
     this.lineage = new ShardLineage(topology, limits, shard => this.#own(shard) ?? ABSENT)
-    this.rows = new ColdShardMetadata(limits, shard => topology.groupOf(shard))
+    this.coldMetadata = new ColdShardMetadata(limits, shard => topology.groupOf(shard))
     this.#incarnation = incarnation
   }
 
@@ -450,18 +450,18 @@ export class ShardTable {
   }
 
   #own (shard: number): Residency | undefined {
-    return this.#present.get(shard) ?? this.rows.at(shard)
+    return this.#present.get(shard) ?? this.coldMetadata.at(shard)
   }
 
   /** Whether the shard's records are only in the store. False for a shard in a long merge. */
   isSpilled (shard: number): boolean {
-    return this.rows.has(shard)
+    return this.coldMetadata.has(shard)
   }
 
   /** Replaces the shard in memory by its metadata. */
   spill (shard: number, row: ShardMetadata): void {
     this.#present.delete(shard)
-    this.rows.set(shard, row)
+    this.coldMetadata.set(shard, row)
   }
 
   /**
@@ -504,7 +504,7 @@ export class ShardTable {
         return this.hydrate(residency.facts)
       case 'absent': {
         const begun = this.#parts.begin(shard, this.incarnationOf(shard))
-        this.warm(begun)
+        this.markResident(begun)
         return begun
       }
     }
@@ -527,9 +527,9 @@ export class ShardTable {
   }
 
   /** Marks a shard as resident. */
-  warm (shard: Shard): void {
+  markResident (shard: Shard): void {
     this.#parts.onResident(shard)
-    this.rows.delete(shard.shard)
+    this.coldMetadata.delete(shard.shard)
     this.#present.set(shard.shard, { state: 'resident', shard })
   }
 
@@ -549,7 +549,7 @@ export class ShardTable {
 
   /** @param later the incarnation id to write under if the shard returns */
   forget (shard: number, later: number): void {
-    if (this.#present.delete(shard) || this.rows.delete(shard)) this.writeAs(shard, later)
+    if (this.#present.delete(shard) || this.coldMetadata.delete(shard)) this.writeAs(shard, later)
     this.expiring.delete(shard)
     this.lineage.forget(shard)
   }
@@ -625,7 +625,7 @@ export class ShardTable {
 
   /** The digest of everything that the shard has seen. */
   digest (shard: number): string {
-    return this.isSpilled(shard) ? this.rows.digest(shard) : this.summary(shard).digest
+    return this.isSpilled(shard) ? this.coldMetadata.digest(shard) : this.summary(shard).digest
   }
 
   /** The entry of a newer release that blocks the shard; null if there is none. */
@@ -659,10 +659,10 @@ export class ShardTable {
     { maxItemsPerStep }: Limits,
     onRecords?: (group: number, records: number) => void
   ): Steps<ShardCounts> {
-    for (const [group, records] of this.rows.recordsByGroup) onRecords?.(group, records)
+    for (const [group, records] of this.coldMetadata.recordsByGroup) onRecords?.(group, records)
     const sum = {
-      records: this.rows.sum.records,
-      liveEntries: this.rows.sum.liveEntries,
+      records: this.coldMetadata.sum.records,
+      liveEntries: this.coldMetadata.sum.liveEntries,
       deadEntries: 0
     }
     let examined = 0

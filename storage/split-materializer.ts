@@ -167,7 +167,7 @@ export class Materializer {
     const { shards, shards: { context: { persister } } } = this
     for (const [found, compacted] of children) {
       shards.table.writeAs(found.shard, found.incarnation)
-      shards.table.warm(found)
+      shards.table.markResident(found)
       compacted?.blocks.forEach((block, index) => persister.block(found.shard, index, block))
       if (compacted !== null) persister.snapshot(found.shard, compacted.snapshot)
     }

@@ -611,7 +611,7 @@ export class LocalNode implements MillpondNode {
     // Replicas answer presence probes (replication/membership/presence-probe.ts). They are created
     // first, so that a node which is leaving now learns that this one is about to join.
     this.#makeReplicas()
-    for (const replica of this.#replicas.values()) replica.readRows()
+    for (const replica of this.#replicas.values()) replica.readMetadata()
     // The modules of the public API are loaded while the node waits anyway.
     const servesApi = this.#config.api && this.#config.nats !== undefined
     const loading = servesApi ? import('../api/nats-service.js') : undefined
@@ -624,7 +624,7 @@ export class LocalNode implements MillpondNode {
     // From here on, the cluster can no longer reject this node.
     for (const { writeSettings } of this.#stores.values()) writeSettings(this.name)
     this.#placeChanges.save()
-    for (const replica of this.#replicas.values()) replica.hold()
+    for (const replica of this.#replicas.values()) replica.resumeGroups()
     this.#server.start()
     transport.onConnection(connected => {
       onEvent({ type: 'connection', connected })

@@ -270,7 +270,7 @@ export class CacheReplica {
   readonly #clock: Ports['clock']
   readonly #timers: Timers
   readonly #turns: TimeSlicer
-  #rows: Promise<StartupMetadata | null> | undefined
+  #metadata: Promise<StartupMetadata | null> | undefined
   #cold: ColdShards | undefined
   #loaded: KnownByShard = new Map()
 
@@ -380,11 +380,11 @@ export class CacheReplica {
    * Starts the read-only part of `load`, so that it runs while the node listens for peers.
    * @throws StoreError
    */
-  readRows (): void {
+  readMetadata (): void {
     this.replicaChanges.load()
     this.splits.load()
-    this.#rows = this.#cold && readStartupMetadata(this.#cold.context)
-    this.#rows?.catch(() => {}) // `load` throws it
+    this.#metadata = this.#cold && readStartupMetadata(this.#cold.context)
+    this.#metadata?.catch(() => {}) // `load` throws it
   }
 
   /**
@@ -406,14 +406,14 @@ export class CacheReplica {
       })
     }
     if (this.#cold === undefined) return await this.#loadWhole(this.#store)
-    const rows = await (this.#rows ?? readStartupMetadata(this.#cold.context))
-    this.#rows = undefined
-    const cold = await readBack(this.#cold, rows, store => this.#loadWhole(store))
+    const metadata = await (this.#metadata ?? readStartupMetadata(this.#cold.context))
+    this.#metadata = undefined
+    const cold = await readBack(this.#cold, metadata, store => this.#loadWhole(store))
     for (const [shard, known] of this.#loaded) cold.set(shard, known)
     this.#loaded = cold
     // Compute and cache the digests now. Otherwise the first heartbeat would compute them all in
     // one time slice.
-    for (const group of shards.rows.size > 0 ? topology.allGroups() : []) {
+    for (const group of shards.coldMetadata.size > 0 ? topology.allGroups() : []) {
       await this.#turns.run(() => shards.loggedRoot(group))
     }
   }
@@ -439,7 +439,7 @@ export class CacheReplica {
   }
 
   /** Resumes the placement groups whose shards were loaded. */
-  hold (): void {
+  resumeGroups (): void {
     this.replicaChanges.start()
     this.#sources.restore(this.#loaded.keys())
     this.#damage.handOver(damaged => this.replicator.restore(this.#loaded, damaged))

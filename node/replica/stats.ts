@@ -247,7 +247,7 @@ export class ShardHeat {
  */
 function recordsAndState (shards: ShardSet, shard: number): number {
   if (shards.isSpilled(shard)) {
-    return shards.rows.get(shard).facts.records * SHARD_STATE_RANGE + SHARD_STATE.cold
+    return shards.coldMetadata.get(shard).facts.records * SHARD_STATE_RANGE + SHARD_STATE.cold
   }
   const found = shards.at(shard)
   switch (found.state) {

@@ -61,7 +61,7 @@ function eachRecord (
       if (!returned.aborted) throw error
     } finally {
       for (const stop of stops) stop?.()
-      await slicer.giveWay(0) // as Turns.atEnd does for a promise
+      await slicer.giveWay(0) // as TimeSlicer.atEnd does for a promise
     }
   })
 }

@@ -701,6 +701,6 @@ async function* batchesOf (
   } finally {
     context.consumers.remove(consumer)
     await consumer.close(why, problem)
-    await timeSlicerOf(context.ports).giveWay(0) // as Turns.atEnd does for a promise
+    await timeSlicerOf(context.ports).giveWay(0) // as TimeSlicer.atEnd does for a promise
   }
 }

@@ -155,7 +155,7 @@ export function fencedPages (
 }
 
 /**
- * @param notInSync true if the answer says nothing about what other replicas have, or this one will
+ * @param unproven true if the answer says nothing about what other replicas have, or this one will
  *   have later
  */
 function behindPage (shard: number, unproven: boolean): PollPage {
@@ -272,7 +272,7 @@ export function seekShards (
  * Whether the metadata of a cold shard shows that all of it was written before the version `since`.
  */
 function isOlder (shards: ShardSet, shard: number, since: number): boolean {
-  return shards.isSpilled(shard) && shards.rows.get(shard).facts.newestStamp < since
+  return shards.isSpilled(shard) && shards.coldMetadata.get(shard).facts.newestStamp < since
 }
 
 function needOfSeek (

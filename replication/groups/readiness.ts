@@ -1,7 +1,8 @@
 /**
  * Decides how a placement group gets in sync. `nextStep` is a pure function from the view, the
  * roster and this node's outage to "sync with these replicas", "wait for this reason" or "the group
- * is in sync". replication/rebalance/group-moves.ts acts on the answer.
+ * is in sync". replication/rebalance/group-moves.ts acts on the answer for a syncing group, and
+ * pending-resyncs.ts for a stale one.
  *
  * Silence does not prove that a node is gone, so a group gets in sync only by fetching:
  *

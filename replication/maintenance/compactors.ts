@@ -129,7 +129,7 @@ export class OperationCompactor {
       return (yield* shards.whileResident(residency.shard, scan)) === true
     }
     if (residency.state === 'absent' || shards.isDeferred(shard)) return false
-    const { liveEntries, keys, claimedFields } = shards.rows.get(shard).facts
+    const { liveEntries, keys, claimedFields } = shards.coldMetadata.get(shard).facts
     if (claimedFields?.length === 0) return false
     const least = Math.min(this.#compactEntries.get(shard) ?? keys, liveEntries)
     this.#compactEntries.set(shard, least)
@@ -143,7 +143,7 @@ export class OperationCompactor {
     if (residency.state === 'absent') return
     const { liveEntries } = residency.state === 'resident'
       ? residency.shard
-      : shards.rows.get(shard).facts
+      : shards.coldMetadata.get(shard).facts
     this.#compactEntries.set(shard, liveEntries)
   }
 
@@ -286,9 +286,9 @@ export class WriterCompactor {
 
   #mayBeLong (shard: number): boolean {
     const { maxEndedIncarnations, membersPerEra } = this.#context.limits
-    const { rows } = this.#parts.shards
-    if (rows.has(shard)) {
-      const { stateVector, horizon } = rows.get(shard)
+    const { coldMetadata } = this.#parts.shards
+    if (coldMetadata.has(shard)) {
+      const { stateVector, horizon } = coldMetadata.get(shard)
       const isLong = stateVector.size > maxEndedIncarnations || horizon.below.size >= membersPerEra
       return this.#coldBackoff.isDue(shard, isLong)
     }

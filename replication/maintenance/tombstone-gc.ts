@@ -413,7 +413,7 @@ export class Erasure {
     if (!isWanted() || shards.isInSplit(shard) || !this.#hasSeen(shard, due)) return []
     // A deleted claim can share its entry with a live one, which is then no tombstone.
     const hasClaims = shards.isSpilled(shard) &&
-      shards.rows.get(shard).facts.claimedFields?.length !== 0
+      shards.coldMetadata.get(shard).facts.claimedFields?.length !== 0
     if (shards.isKnownToLackTombstones(shard) && !hasClaims) return 'done'
     const run = <T>(steps: Steps<T>) => runInSlices(steps, this.#context, { isWanted })
     return await shards.during(shard, async () => {

@@ -383,7 +383,7 @@ export class Membership implements View {
       (this.#heartbeats.isSending && this.#queue.isDeaf)
   }
 
-  /** See View.lastHeartbeatMs. */
+  /** See View.heardMs. */
   get heardMs (): number {
     return this.#queue.arrivedMs
   }

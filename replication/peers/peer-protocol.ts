@@ -114,7 +114,7 @@ export function rowsPerChunk ({ maxTombstonesPerReply, maxDiffReplyBytes }: Limi
   return Math.max(1, Math.min(maxTombstonesPerReply, Math.floor(maxDiffReplyBytes / 2 / ROW_BYTES)))
 }
 
-/** @throws StoreError; whatever ShardSet.visit throws */
+/** @throws StoreError; whatever ShardSet.withShard throws */
 export function tombstoneChunk (
   shards: ShardSet,
   { shard, after }: { readonly shard: number, readonly after: string | null },

@@ -91,7 +91,7 @@ export function needOfBlocks (
   position: TransferPosition
 ): RecordsNeeded {
   if (!shards.isOversize(shard, true)) return WHOLE_SHARD
-  const { from: since, isOneAnswer } = startOfBlocks(shards.rows.get(shard), position)
+  const { from: since, isOneAnswer } = startOfBlocks(shards.coldMetadata.get(shard), position)
   return { kind: 'above', since, isForPeer: true, ...isOneAnswer ? {} : { most: Infinity } }
 }
 

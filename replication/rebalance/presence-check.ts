@@ -34,7 +34,7 @@ export class PresenceCheck {
   /** Whether an operator has given up such processes. */
   #isGivenUp = false
   /**
-   * The incarnations of the peers that have reported which incarnations they know to have ended.
+   * The peers, by incarnation, whose rosters have been merged. A roster lists ended incarnations.
    */
   readonly #sentRoster = new Set<number>()
   #isProbing = false

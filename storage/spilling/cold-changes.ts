@@ -57,7 +57,7 @@ export class ColdChanges {
   #writableMetadata (shard: number): ColdMetadata | undefined {
     const isOpen = this.#table.isSpilled(shard) && this.#cold.partialShardOf(shard) === undefined &&
       !this.#cold.needsWhole(shard, true)
-    return isOpen ? this.#table.rows.get(shard) : undefined
+    return isOpen ? this.#table.coldMetadata.get(shard) : undefined
   }
 
   /** Whether the shard is cold, and the write needs none of its records. */
@@ -78,7 +78,7 @@ export class ColdChanges {
   /** @returns false if the write needs its record. Nothing has changed then */
   writeBlind (shard: number, write: Write): boolean {
     if (!this.isBlind(shard, write)) return false
-    const writes = this.#batch?.get(shard) ?? new BlindWrites(this.#table.rows.get(shard))
+    const writes = this.#batch?.get(shard) ?? new BlindWrites(this.#table.coldMetadata.get(shard))
     writes.add(write)
     // Trace context is attached to the delta that is made during the write, so log it now.
     if (this.#batch === undefined || write.traceparent !== undefined) this.#log(shard, writes)
@@ -98,7 +98,8 @@ export class ColdChanges {
   }
 
   #log (shard: number, writes: BlindWrites): void {
-    const [metadata, incarnation] = [this.#table.rows.get(shard), this.#table.incarnationOf(shard)]
+    const [metadata, incarnation] = [this.#table.coldMetadata.get(shard),
+      this.#table.incarnationOf(shard)]
     this.#batch?.delete(shard)
     for (const delta of writes.deltas(metadata, incarnation, this.#cold.context.limits)) {
       this.#parts.recorder.ownDelta(shard, delta)

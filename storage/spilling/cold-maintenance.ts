@@ -32,7 +32,7 @@ export class ColdMaintenance {
   /** Schedules a background task, if a field of the spilled shard has expired. */
   expireSoon (shard: number, isInCharge?: (shard: number) => boolean): void {
     const { table, isRunning } = this.#cold.context
-    if (table.rows.nextExpiry(shard) === Infinity) return
+    if (table.coldMetadata.nextExpiry(shard) === Infinity) return
     const isWanted = (): boolean => isRunning() && isInCharge?.(shard) !== false
     const step = (): boolean => {
       const expired = isWanted() ? this.#parts.expire(shard) : 0

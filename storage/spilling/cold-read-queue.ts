@@ -400,7 +400,7 @@ export class ColdReadQueue {
     reader.fillPartialShard(
       empty.found,
       { ...selection, records },
-      horizonWith(this.#context.table.rows.get(shard), reader.source.snapshot)
+      horizonWith(this.#context.table.coldMetadata.get(shard), reader.source.snapshot)
     )
     empty.isFilled = true
     return empty.found

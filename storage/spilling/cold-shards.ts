@@ -560,7 +560,7 @@ export class ColdShards {
     parts: ColdShardParts
   ) {
     const { table, budget, topology, ports, limits } = given
-    this.#otherBytes = () => table.rows.sum.bytes + this.readers.bytes
+    this.#otherBytes = () => table.coldMetadata.sum.bytes + this.readers.bytes
     const account = this.account = new MemoryAccount({
       budget,
       shards: firstShards(topology.shape),
@@ -655,7 +655,7 @@ export class ColdShards {
 
   /** Whether some shards are cold, or are about to be. */
   get isSpilling (): boolean {
-    return this.context.table.rows.size > 0 || this.context.budget.excessBytes > 0
+    return this.context.table.coldMetadata.size > 0 || this.context.budget.excessBytes > 0
   }
 
   /** See ShardSet.isDeferred. */
@@ -666,9 +666,9 @@ export class ColdShards {
 
   /** Estimates the memory that a shard will take once it is resident. */
   guessedBytes (shard: number): number {
-    const { table: { rows }, persister } = this.context
+    const { table: { coldMetadata }, persister } = this.context
     return heapOfMetadata(
-      rows.has(shard) ? rows.get(shard) : EMPTY_METADATA,
+      coldMetadata.has(shard) ? coldMetadata.get(shard) : EMPTY_METADATA,
       persister.bytesOf(shard)
     )
   }
@@ -816,16 +816,16 @@ export class ColdShards {
 
   /** The residency part of a cache's status. */
   get status () {
-    const { table: { rows }, budget, clock, persister } = this.context
+    const { table: { coldMetadata }, budget, clock, persister } = this.context
     return {
       resident: this.account.shards,
-      cold: rows.size,
+      cold: coldMetadata.size,
       hydrating: this.hydrations.size,
       bytes: this.account.bytes + this.#otherBytes(),
       budgetBytes: budget.bytes,
       isPressed: this.isPressed,
       isWarmingUp: this.#saved.isRestoring,
-      areCountsExact: rows.areExact(clock.now()),
+      areCountsExact: coldMetadata.areExact(clock.now()),
       hits: this.#hits,
       misses: this.#misses,
       tailDeltas: persister.deltaLogs.deltas,

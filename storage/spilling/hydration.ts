@@ -116,7 +116,7 @@ export class Hydrator {
   async #read (shard: number, isWanted: () => boolean, isWhole: boolean): Promise<void> {
     const { table, drawIncarnation } = this.#context
     const { stored, begin, discard } = this.#parts
-    const row = table.rows.get(shard)
+    const row = table.coldMetadata.get(shard)
     const empty = begin(shard, isWhole ? table.incarnationOf(shard) : drawIncarnation())
     const { found } = empty
     try {
@@ -144,7 +144,7 @@ export class Hydrator {
   #end (empty: EmptyShard, isWhole: boolean): void {
     const { table, compactions, persister, onEvent } = this.#context
     const { found, found: { shard } } = empty
-    const row = table.rows.get(shard)
+    const row = table.coldMetadata.get(shard)
     const hasAll = sameVector(found.stateVector, row.stateVector) &&
       sameVector(found.known, knownInMetadata(row))
     if (isWhole && !hasAll) {
@@ -152,7 +152,7 @@ export class Hydrator {
     }
     if (!isWhole) table.writeAs(shard, found.incarnation)
     empty.isFilled = true
-    table.warm(found)
+    table.markResident(found)
     if (this.damaged.delete(shard)) compactions.soon(shard)
     const isReported = !persister.deltaLogs.isPlain(shard)
     if (this.withPurges.delete(shard)) persister.deltaLogs.needsCompaction(shard)

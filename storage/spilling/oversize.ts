@@ -71,7 +71,7 @@ export class BlockWork {
     this.#isWanted = isWanted
     this.#early = this.#taken = opened.later.length
     this.#touched = new LargeMap(limits.maxKeysPerTable)
-    this.#capacity = table.rows.get(shard).facts.keys *
+    this.#capacity = table.coldMetadata.get(shard).facts.keys *
       Math.max(TOUCHED_SHARE, cold.temporaryShardBytes / cold.guessedBytes(shard))
     this.source = { ...source, inTurn: step => source.inTurn(() => this.now(step)) }
   }
@@ -282,7 +282,9 @@ async function readTouched (work: BlockWork, partialShard: Shard): Promise<Set<n
       mergeStored(partialShard, decodeUpdate(update, source.limits).flatMap(touchedOf))
     )
   }
-  work.now(() => partialShard.restoreHorizon(horizonWith(table.rows.get(shard), source.snapshot)))
+  work.now(() =>
+    partialShard.restoreHorizon(horizonWith(table.coldMetadata.get(shard), source.snapshot))
+  )
   await work.eachDelta(runs => mergeStored(partialShard, runs))
   return occupied
 }
@@ -357,12 +359,12 @@ async function rewrite (work: BlockWork, partialShard: Shard, mayFollow: MayFoll
     let snapshot: Uint8Array | null = work.hasLater ? null : first
     while (snapshot === null) snapshot = step()
     const row = decodeSnapshot(snapshot, limits) as ShardMetadata
-    if (!sameVector(knownInMetadata(row), knownInMetadata(table.rows.get(shard)))) {
+    if (!sameVector(knownInMetadata(row), knownInMetadata(table.coldMetadata.get(shard)))) {
       throw new DamageError(`some writes to shard ${shard} are missing from the store`)
     }
     persister.snapshot(shard, snapshot)
     persister.deltaLogs.hasLateBlocks(shard, compaction.lateBlocks)
-    table.rows.set(shard, row)
+    table.coldMetadata.set(shard, row)
     cold.readers.forget(shard)
     cold.windows.forget(shard)
   }
@@ -387,7 +389,7 @@ async function rewrite (work: BlockWork, partialShard: Shard, mayFollow: MayFoll
 export async function compactColdOperations (work: BlockWork, compact: () => void): Promise<void> {
   const { shard, cold: { context: { table, limits } } } = work
   // Keys that share a slot are counted together, which only costs a needless cold read.
-  const counts = new Uint8Array(Math.max(1, table.rows.get(shard).facts.keys * 4))
+  const counts = new Uint8Array(Math.max(1, table.coldMetadata.get(shard).facts.keys * 4))
   await work.eachEntry(entry => {
     for (const fieldState of fieldStatesOf(entry)) {
       if (!isAggregate(fieldState) || fieldState.form === 'ids') continue
@@ -409,7 +411,7 @@ export async function compactColdOperations (work: BlockWork, compact: () => voi
 /** @param unset is called within a cold read, and returns whether it has unset anything */
 async function expireCold (work: BlockWork, unset: () => boolean): Promise<void> {
   const { shard, cold: { context: { table, clock } } } = work
-  const [from, now] = [table.rows.nextExpiry(shard), clock.now()]
+  const [from, now] = [table.coldMetadata.nextExpiry(shard), clock.now()]
   let next = Infinity
   await work.eachEntry(entry => {
     for (const time of dueTimesOf(entry)) {
@@ -423,8 +425,11 @@ async function expireCold (work: BlockWork, unset: () => boolean): Promise<void>
   work.now(() => {
     if (clock.now() < now) return // the clock went back, so some fields may have been missed
     for (const entry of work.takeLater().flatMap(entriesIn)) next = Math.min(next, dueTimeOf(entry))
-    const row = table.rows.get(shard)
-    table.rows.set(shard, { ...row, facts: { ...row.facts, nextExpiry: next, isExact: false } })
+    const row = table.coldMetadata.get(shard)
+    table.coldMetadata.set(shard, {
+      ...row,
+      facts: { ...row.facts, nextExpiry: next, isExact: false }
+    })
   })
 }
 
@@ -454,7 +459,7 @@ export function scheduleExpiry (
   const late = persister.bytesOf(shard) / BYTES_PER_LATE_MS * VERSION_UNITS_PER_MS
   cold.tasks.add(
     shard,
-    () => !cold.isDeferred(shard) && table.rows.nextExpiry(shard) + late <= clock.now(),
+    () => !cold.isDeferred(shard) && table.coldMetadata.nextExpiry(shard) + late <= clock.now(),
     () => BlockWork.run(cold, shard, isWanted, work => expireCold(work, step)),
     async () => {
       while (await timeSlicerOf(ports).run(step));

@@ -309,7 +309,9 @@ export class ColdReaders {
     const reader = await SnapshotReader.open(opened.source)
     const steps = eachOfDeltaLog(opened, delta => reader.append(delta), () => {
       if (this.#kept.get(shard) !== kept) return
-      if (!sameVector(reader.stateVector, this.#context.table.rows.get(shard).stateVector)) {
+      if (
+        !sameVector(reader.stateVector, this.#context.table.coldMetadata.get(shard).stateVector)
+      ) {
         throw new DamageError(`some writes to shard ${shard} are missing from the store`)
       }
       kept.reader = reader

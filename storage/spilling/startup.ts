@@ -122,7 +122,7 @@ export async function readStartupMetadata (
           rows.withDeltas,
           limits,
           ([shard, row]) =>
-            table.rows.set(shard, withRaisedHorizon(row, rows.purged.get(shard), limits)),
+            table.coldMetadata.set(shard, withRaisedHorizon(row, rows.purged.get(shard), limits)),
           () => ITEMS_PER_BLOB
         ),
         context
@@ -149,7 +149,7 @@ export async function readStartupMetadata (
 
 function forgetMetadata ({ table, persister }: SpillingContext, shards: Iterable<number>): void {
   for (const shard of shards) {
-    table.rows.delete(shard)
+    table.coldMetadata.delete(shard)
     persister.deltaLogs.drop(shard)
   }
 }
@@ -192,7 +192,7 @@ function ofSnapshot (
   }
   const snapshot = isCurrentSnapshot(blob) ? decodeSnapshot(blob, limits, onRow) : null
   if (snapshot === null) return null
-  table.rows.set(shard, snapshot, text)
+  table.coldMetadata.set(shard, snapshot, text)
   persister.deltaLogs.snapshot(shard, blob.length + snapshot.blockBytes)
   persister.deltaLogs.hasLateBlocks(shard, snapshot.checksums.length - firstLateBlock(snapshot))
   const pagedBytes = (snapshot.horizon.archive.pages?.size ?? 0) * ROW_BYTES
@@ -207,7 +207,7 @@ function ofDelta (
   blob: Uint8Array
 ): ColdMetadata | null {
   const before = rows.withDeltas.get(shard) ??
-    (table.isSpilled(shard) ? table.rows.get(shard) : EMPTY_METADATA)
+    (table.isSpilled(shard) ? table.coldMetadata.get(shard) : EMPTY_METADATA)
   const runs = blob[0] === PURGE_FORM
     ? notePurge(rows, shard, blob)
     : plainRuns(before.horizon, blob, limitsOfStored(limits))
@@ -319,7 +319,7 @@ export async function readBack (
   for (const shard of rows.purged.keys()) {
     if (table.isSpilled(shard)) hydrating.withPurges.add(shard)
   }
-  const known = table.rows.known()
+  const known = table.coldMetadata.known()
   for (const shard of [...rows.withCursors, ...damaged].filter(each => topology.knows(each))) {
     cursors.groups.add(topology.groupOf(shard))
     if (!table.isSpilled(shard) && !rows.whole.has(shard)) known.set(shard, () => EMPTY_VECTOR)

@@ -1,6 +1,6 @@
 /**
  * The contract of nodes and clients with their users, whatever connects them. in-process.test.ts
- * and nats.test.ts run all of it, on real time with short intervals; tests that need faults run on
+ * and nats.long.ts run all of it, on real time with short intervals; tests that need faults run on
  * virtual time (faults.long.ts).
  */
 import { mkdtemp, rm } from 'node:fs/promises'

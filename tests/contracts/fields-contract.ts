@@ -1,6 +1,6 @@
 /**
  * The contract of a cache's calls on fields of every kind, through nodes and clients, whatever
- * connects them. fields-in-process.test.ts and fields-nats.test.ts run all of it; tests that need
+ * connects them. fields-in-process.test.ts and fields-nats.long.ts run all of it; tests that need
  * faults, or time to pass, are in node/cache/fields.test.ts.
  */
 import { mkdtemp, rm } from 'node:fs/promises'

@@ -46,7 +46,8 @@ async function start (
         const found = shards.at(shard)
         if (found.state === 'absent') return sum
         return sum +
-          (found.state === 'resident' ? found.shard : shards.rows.get(shard).facts).liveEntries
+          (found.state === 'resident' ? found.shard : shards.coldMetadata.get(shard).facts)
+            .liveEntries
       }, 0)
     },
     /** Stops all nodes, and starts them so much later. */
