@@ -58,7 +58,7 @@ const NO_SHARDS = {
 export const MAX_BRIDGE_BATCH = 1000
 /** Bytes of messages in one buffer of a bridge's source, and between two of its marks. */
 export const MAX_BRIDGE_BUFFER_BYTES = 16 * 1024 * 1024
-/** The longest time for which a bridge holds a record back, or an acknowledgment. */
+/** How long a bridge holds a record back, and how often it acknowledges while its sink keeps up. */
 export const BRIDGE_MARK_MS = 250
 
 /**
