@@ -237,8 +237,9 @@ export class StartCursors {
 
 /**
  * The start of a consumer with a fixed assignment. The caller's cursors may be ahead of its last
- * checkpoint, so they are committed only where they move the group back. Otherwise a tombstone
- * could be purged that the caller needs after it has restored that checkpoint.
+ * checkpoint, so they are committed only where they move the group back, and never for a new group.
+ * Otherwise a restart at the group's commit would skip records, and a tombstone could be purged
+ * that the caller needs after it has restored that checkpoint.
  * @param others decides for the placement groups without a cursor
  */
 export function assignedStart (
@@ -253,7 +254,8 @@ export function assignedStart (
   return {
     async settle (groups, committed, isAwaited) {
       const stored = new Map(committed.map(it => [it[0], generationOf(it)]))
-      const goesBack = (it: ShardCursor): boolean => generationOf(it) > (stored.get(it[0]) ?? -1)
+      const goesBack = (it: ShardCursor): boolean =>
+        generationOf(it) > (stored.get(it[0]) ?? Infinity)
       const own = new StartCursors(scope, {
         read: (...args) => commits.read(...args),
         write: (cursors, call) => commits.write(cursors.filter(goesBack), call)

@@ -363,6 +363,26 @@ test('api: explicit cursors resume on any node, and move the group only by a com
   t.deepEqual((await read(a, [4, 5, 6, 7], start)).keys.sort(), high.keys.sort())
 })
 
+test('api: explicit cursors do not move a new group before its first commit', async t => {
+  const { a, b, cluster } = await served(t)
+  await a('write', putsOf(keysOf(20), { n: 1 }))
+  const placementGroups = [0, 1, 2, 3, 4, 5, 6, 7]
+  const read = async (call: Call, cursors: object): Promise<number> => {
+    const reader = new RemoteMember(call, { placementGroups, cursors })
+    for (let isDone = false; !isDone;) {
+      const reply = await reader.poll()
+      Object.assign(cursors, reply.cursors)
+      isDone = reply.isCaughtUp
+    }
+    return reader.copy.size
+  }
+  const cursors = {}
+  t.is(await read(a, cursors), 20)
+  t.is(await read(b, cursors), 0, 'another session continues')
+  await cluster.time.advance(1000)
+  t.is(await read(a, {}), 20, 'the engine restarts without a checkpoint')
+})
+
 test('api: explicit replies number the parts of a batch, whose cursors come last', async t => {
   const { a } = await served(t)
   // Control characters take six bytes each as JSON.
