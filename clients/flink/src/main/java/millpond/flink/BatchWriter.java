@@ -7,11 +7,14 @@ import java.io.IOException;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Collection;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.SequencedMap;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.Gatherers;
 import millpond.flink.MillpondSink.Increments;
 import org.apache.flink.api.common.operators.MailboxExecutor;
+import org.apache.flink.api.common.operators.ProcessingTimeService;
 import org.apache.flink.api.connector.sink2.CommittingSinkWriter;
 import org.apache.flink.api.connector.sink2.WriterInitContext;
 import org.apache.flink.metrics.groups.SinkWriterMetricGroup;
@@ -22,9 +25,17 @@ import org.apache.flink.metrics.groups.SinkWriterMetricGroup;
  *
  * <p>A write without an event time gets the current time here. If the nodes chose it, an attempt
  * that timed out could arrive late, and overwrite the writes that followed it.
+ *
+ * <p>A retraction waits for the other half of its update. Otherwise each update would remove its
+ * row for a moment, and with {@code sink.delete-records} the fields of other writers for good.
  */
 final class BatchWriter<T> implements CommittingSinkWriter<T, Increments> {
   private static final int MAX_WAITING_BYTES = 4 << 20;
+
+  /** The halves of an update can be a network buffer apart, which Flink sends after 100 ms. */
+  private static final long RETRACTION_WAIT_MS = 1000;
+
+  private record Retraction(byte[] write, long dueAt) {}
 
   /** The last time given to a write in this process, in microseconds. */
   private static final AtomicLong CLOCK = new AtomicLong();
@@ -36,7 +47,13 @@ final class BatchWriter<T> implements CommittingSinkWriter<T, Increments> {
   private final SinkWriterMetricGroup metrics;
   private final MailboxExecutor mailbox;
   private final Thread thread;
+  private final ProcessingTimeService timers;
   private final List<Write> mapped = new ArrayList<>();
+
+  /** By key, the oldest first. */
+  private final SequencedMap<String, Retraction> retractions = new LinkedHashMap<>();
+
+  private boolean hasTimer;
 
   // Guarded by this object.
   private List<byte[]> waiting = new ArrayList<>();
@@ -52,6 +69,7 @@ final class BatchWriter<T> implements CommittingSinkWriter<T, Increments> {
     sender = new WriteSender(config);
     increments = new PendingIncrements(config.get(MAX_PENDING_INCREMENTS));
     mailbox = context.getMailboxExecutor();
+    timers = context.getProcessingTimeService();
     metrics = context.metricGroup();
     metrics.setCurrentSendTimeGauge(() -> sendMs);
     metrics.gauge("pendingIncrements", increments::size);
@@ -68,9 +86,33 @@ final class BatchWriter<T> implements CommittingSinkWriter<T, Increments> {
       // An increment that cannot be encoded must fail here too, before a checkpoint has it.
       var encoded = dated.encode(keyPrefix);
       if (write.clears()) increments.seal(write.key());
-      if (write.needsId()) increments.add(dated, eventTime);
+      retractions.remove(write.key());
+      if (write.isRetraction()) hold(write.key(), encoded);
+      else if (write.needsId()) increments.add(dated, eventTime);
       else enqueue(encoded);
     }
+  }
+
+  private void hold(String key, byte[] write) throws IOException, InterruptedException {
+    var dueAt = timers.getCurrentProcessingTime() + RETRACTION_WAIT_MS;
+    retractions.put(key, new Retraction(write, dueAt));
+    if (retractions.size() > WriteSender.MAX_WRITES) releaseOldest();
+    if (!hasTimer) timers.registerTimer(dueAt, this::releaseDue);
+    hasTimer = true;
+  }
+
+  private void releaseDue(long time) throws IOException, InterruptedException {
+    while (!retractions.isEmpty() && oldestDueAt() <= time) releaseOldest();
+    hasTimer = !retractions.isEmpty();
+    if (hasTimer) timers.registerTimer(oldestDueAt(), this::releaseDue);
+  }
+
+  private long oldestDueAt() {
+    return retractions.firstEntry().getValue().dueAt();
+  }
+
+  private void releaseOldest() throws IOException, InterruptedException {
+    enqueue(retractions.pollFirstEntry().getValue().write());
   }
 
   private static long nextMicros() {
@@ -90,6 +132,7 @@ final class BatchWriter<T> implements CommittingSinkWriter<T, Increments> {
 
   @Override
   public synchronized void flush(boolean endOfInput) throws IOException, InterruptedException {
+    while (!retractions.isEmpty()) releaseOldest();
     while (failure == null && (isSending || !waiting.isEmpty())) wait();
     throwFailure();
   }

@@ -115,9 +115,13 @@ final class TableSink
           has(row, timeAt)
               ? write -> undated.accept(write.at(row.getTimestamp(timeAt, 6).toInstant()))
               : undated;
-      if (row.getRowKind() == RowKind.DELETE) {
+      // Behind a filter, Flink sends UPDATE_BEFORE even to an upsert sink. It is all that comes of
+      // a row that no longer matches.
+      var kind = row.getRowKind();
+      if (kind == RowKind.DELETE || kind == RowKind.UPDATE_BEFORE) {
         var names = registers.stream().map(columns::name).toList();
-        writes.accept(deletesRecords ? Write.delete(key) : Write.unset(key, names));
+        var removal = deletesRecords ? Write.delete(key) : Write.unset(key, names);
+        writes.accept(kind == RowKind.DELETE ? removal : removal.asRetraction());
         return;
       }
       var fields = new LinkedHashMap<String, Object>();

@@ -22,11 +22,18 @@ public final class Write {
   /** The other members of the request. */
   private final Map<String, Object> members;
 
+  private final boolean isRetraction;
+
   private Write(String op, String key, Map<String, Object> members) {
+    this(op, key, members, false);
+  }
+
+  private Write(String op, String key, Map<String, Object> members, boolean isRetraction) {
     if (key == null) throw new MillpondException("VALUE_REFUSED", "the key of a write is null");
     this.op = op;
     this.key = key;
     this.members = members;
+    this.isRetraction = isRetraction;
   }
 
   /** Sets these fields, and keeps the others. */
@@ -126,7 +133,16 @@ public final class Write {
       throw new MillpondException("VALUE_REFUSED", this + ": " + name + " is null");
     var more = new HashMap<>(members);
     more.put(name, value);
-    return new Write(op, key, more);
+    return new Write(op, key, more, isRetraction);
+  }
+
+  /** Marks it as the first half of an update, which the next write of its key makes needless. */
+  Write asRetraction() {
+    return new Write(op, key, members, true);
+  }
+
+  boolean isRetraction() {
+    return isRetraction;
   }
 
   String key() {

@@ -10,8 +10,11 @@ import java.nio.file.Files;
 import java.time.ZoneOffset;
 import java.util.List;
 import java.util.Map;
+import org.apache.flink.api.common.eventtime.WatermarkStrategy;
+import org.apache.flink.api.common.typeinfo.Types;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 import org.apache.flink.table.api.bridge.java.StreamTableEnvironment;
+import org.apache.flink.types.Row;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 
@@ -88,6 +91,29 @@ final class SqlTest {
     write(input, Write.delete("a"));
     becomes("{a={other=2}}", () -> recordsOf(columns), job);
     becomes("{}", () -> recordsOf(records), job);
+    cancel(job);
+  }
+
+  @Test
+  void aRowThatLeavesAFilterIsDeletedAndOneThatStaysIsNot() throws Exception {
+    var input = areaOf("filter-in");
+    var output = areaOf("filter-out");
+    write(input, Write.put("leaves", Map.of("n", 1)), Write.put("stays", Map.of("n", 1)));
+    write(output, Write.put("stays", Map.of("other", 2)));
+    var type = Types.ROW_NAMED(new String[] {"k", "n"}, Types.STRING, Types.LONG);
+    var source =
+        new MillpondSource<>(input, type, it -> Row.of(it.key(), it.record().getLong("n")));
+    sql.createTemporaryView(
+        "events", env.fromSource(source, WatermarkStrategy.noWatermarks(), "in"));
+    create("small", output, "n BIGINT", ", 'sink.delete-records' = 'true'");
+    sql.createStatementSet()
+        .addInsertSql(
+            "INSERT INTO small SELECT k, MAX(n) FROM events GROUP BY k HAVING MAX(n) < 10")
+        .attachAsDataStream();
+    var job = flink().submit(env);
+    becomes("{leaves={n=1}, stays={n=1, other=2}}", () -> recordsOf(output), job);
+    write(input, Write.put("leaves", Map.of("n", 20)), Write.put("stays", Map.of("n", 2)));
+    becomes("{stays={n=2, other=2}}", () -> recordsOf(output), job);
     cancel(job);
   }
 
