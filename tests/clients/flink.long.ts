@@ -4,7 +4,9 @@
  * and to read the caches with the library. MILLPOND_FLINK_TESTS picks classes, as a pattern.
  */
 import { execFile } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer, type AddressInfo } from 'node:net'
 import { hostname, tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -22,7 +24,7 @@ import { newNkey, newOperator } from '../cli/settings/operator.js'
 import { recordsOf } from '../connectors/bridges/support.js'
 import { blocksOf, readSource } from '../docs/pages.js'
 import { startMillpond, startNode, type MillpondProcess } from '../support/millpond-process.js'
-import { startNatsServer } from '../support/nats-server.js'
+import { startNatsServer, type NatsServer, type NatsServerOptions } from '../support/nats-server.js'
 import { describeSeed, pickSeed, seededRandom } from '../support/ports.js'
 import { IS_THOROUGH } from '../support/thorough.js'
 
@@ -112,7 +114,7 @@ test.serial('the Java code of the manual compiles (SPEC U9)', async t => {
   )
 })
 
-/** The server of the nodes, one with TLS, one that takes JWTs, and one that has stopped. */
+/** The server of the nodes, one with TLS, one that takes JWTs, and one that hangs up. */
 async function startServers () {
   const [key, operator] = [newNkey(), newOperator()]
   writeFileSync(at('nkey'), key.seed)
@@ -125,21 +127,33 @@ async function startServers () {
   if (certificates === undefined) throw new Error('the test needs openssl')
   const [caFile, certFile, keyFile] = ['authority.pem', 'good.pem', 'server.key']
     .map(name => certificates.fileOf(name))
-  const start = async (settings: object | string): Promise<string> => {
+  const start = async (
+    settings: object | string,
+    more?: NatsServerOptions
+  ): Promise<NatsServer> => {
     const config = typeof settings === 'string' ? settings : JSON.stringify(settings, null, 1)
-    const server = await startNatsServer({ config })
+    const server = await startNatsServer({ config, ...more })
     scope.teardown(() => server.stop())
-    return server.url
+    return server
   }
-  const nats = await start({ authorization: { users, timeout: 60 }, no_auth_user: 'anyone' })
+  const ofNodes = { authorization: { users, timeout: 60 }, no_auth_user: 'anyone' }
+  const nats = await start(ofNodes)
+  async function restartNats (): Promise<void> {
+    await nats.kill()
+    await start(ofNodes, { port: nats.port })
+  }
   const jwtNats = await start(`${operator.config}authorization { timeout: 60 }`)
   const tlsNats = await start({
     authorization: { token: SECRET, timeout: 60 },
     tls: { ca_file: caFile, cert_file: certFile, key_file: keyFile, verify: true, timeout: 60 }
   })
-  const stopped = await startNatsServer()
-  await stopped.stop()
-  return { nats, jwtNats, tlsNats, stoppedNats: stopped.url, caFile, certFile, keyFile }
+  // Another test could start its server on a port that is merely closed.
+  const broken = createServer(socket => socket.destroy()).listen(0, '127.0.0.1')
+  scope.teardown(() => void broken.close())
+  await once(broken, 'listening')
+  const brokenNats = `nats://127.0.0.1:${(broken.address() as AddressInfo).port}`
+  const urls = { nats: nats.url, jwtNats: jwtNats.url, tlsNats: tlsNats.url, brokenNats }
+  return { ...urls, caFile, certFile, keyFile, restartNats }
 }
 
 async function resultOf () {
@@ -179,7 +193,7 @@ let ended: Promise<string | Error>
 
 test.serial('three nodes start, and the Java tests begin', async t => {
   t.timeout(STEP_MS)
-  const servers = await startServers()
+  const { restartNats, ...servers } = await startServers()
   const cluster = { cluster: 'shop', nats: { servers: servers.nats } }
   const shape = { shards: 8, groups: 4, replicas: 2 }
   const caches = {
@@ -202,6 +216,12 @@ test.serial('three nodes start, and the Java tests begin', async t => {
     start,
     async kill (name) {
       await nodes.get(name)?.end('SIGKILL')
+    },
+    'restart-nats': restartNats,
+    async 'are-in-sync' () {
+      const statuses = await Promise.all([...nodes.keys()].map(name => client.statusOf(name)))
+      return statuses.flatMap(it => Object.values(it.caches)).flatMap(it => it.held)
+        .every(it => it.phase === 'ready')
     },
     async split (shards) {
       const args = ['split', 'sales', '--to', shards, '--config', at('config.json')]

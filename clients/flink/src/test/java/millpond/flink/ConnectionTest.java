@@ -37,7 +37,7 @@ final class ConnectionTest {
 
   @Test
   void eachConnectorNamesAClusterThatCannotBeReached() {
-    var gone = once(System.getProperty("stoppedNats"), "tests").with(GROUP, "g");
+    var gone = once(System.getProperty("brokenNats"), "tests").with(GROUP, "g");
     var source = newJob();
     collect(
         source.fromSource(

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.file.Files;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -37,7 +38,7 @@ import org.junit.jupiter.api.TestMethodOrder;
 
 /**
  * One job joins retail sales with their regions, and writes them into the cache "sales". A second
- * one follows its items, and keeps a copy and a total in the cache "report". Meanwhile task
+ * one follows its items, and keeps a copy and a total in the cache "report". Meanwhile NATS, task
  * managers and nodes are killed, shards split, and the jobs rescaled. flink.long.ts knows the right
  * result.
  */
@@ -167,9 +168,9 @@ final class RetailTest {
     return flink().submit(env);
   }
 
-  /** Lets an eighth of the events through, and waits until both jobs have worked on them. */
-  private static void advance() throws Exception {
-    var part = events.size() / 8;
+  /** Lets one in so many events through, and waits until both jobs have worked on them. */
+  private static void advance(int oneIn) throws Exception {
+    var part = events.size() / oneIn;
     var taken = TAKEN.get();
     var reported = REPORTED.get();
     PERMITS.release(part);
@@ -177,11 +178,18 @@ final class RetailTest {
     becomes(true, () -> TAKEN.get() >= taken + part - 32 && REPORTED.get() > reported, jobs);
   }
 
-  private static boolean hasRestarted(JobID job) throws Exception {
+  /** Without this, a kill could take the only replica in sync, and the jobs would wait for it. */
+  private static void awaitReplicas() throws Exception {
+    becomes("true", () -> ask("are-in-sync"));
+  }
+
+  /** How often the tasks of a job were restarted. */
+  private static Set<Integer> attemptsOf(JobID job) throws Exception {
+    var attempts = new HashSet<Integer>();
     for (var task : flink().cluster().getExecutionGraph(job).get().getAllExecutionVertices()) {
-      if (task.getCurrentExecutionAttempt().getAttemptNumber() == 0) return false;
+      attempts.add(task.getCurrentExecutionAttempt().getAttemptNumber());
     }
-    return true;
+    return attempts;
   }
 
   @Test
@@ -197,46 +205,60 @@ final class RetailTest {
         .filter(it -> it.fields().containsKey("delisted"))
         .forEach(it -> DELISTED.add(it.key()));
     jobs = new JobID[] {ingest(2, null), report(2, null)};
-    advance();
+    advance(16);
     for (var job : jobs) checkpoint(job);
   }
 
   @Test
   @Order(2)
-  void theirTaskManagersAreKilled() throws Exception {
-    // Both jobs have done work since their checkpoints, which they have to repeat.
-    advance();
-    var cluster = flink().cluster();
-    for (var index = 0; index < 2; index++) cluster.startTaskManager();
-    for (var index = 0; index < 2; index++) cluster.terminateTaskManager(index).get();
-    becomes(true, () -> hasRestarted(jobs[0]) && hasRestarted(jobs[1]), jobs);
+  void theyOutlastARestartOfNats() throws Exception {
+    PERMITS.release(events.size() / 32);
+    ask("restart-nats");
+    advance(32);
+    for (var job : jobs) {
+      checkpoint(job);
+      assertEquals(Set.of(0), attemptsOf(job));
+    }
   }
 
   @Test
   @Order(3)
+  void theirTaskManagersAreKilled() throws Exception {
+    // Both jobs have done work since their checkpoints, which they have to repeat.
+    advance(8);
+    var cluster = flink().cluster();
+    for (var index = 0; index < 2; index++) cluster.startTaskManager();
+    for (var index = 0; index < 2; index++) cluster.terminateTaskManager(index).get();
+    for (var job : jobs) becomes(false, () -> attemptsOf(job).contains(0), jobs);
+  }
+
+  @Test
+  @Order(4)
   void aNodeIsKilled() throws Exception {
+    awaitReplicas();
     PERMITS.release(events.size() / 8);
     ask("kill b");
-    advance();
+    advance(8);
     for (var job : jobs) checkpoint(job);
     ask("start b");
   }
 
   @Test
-  @Order(4)
+  @Order(5)
   void theyAreRestoredWithAnotherParallelismAfterASplit() throws Exception {
-    advance();
+    advance(8);
     var savepoints = List.of(stopWithSavepoint(jobs[1]), stopWithSavepoint(jobs[0]));
     ask("split 16");
     jobs[0] = ingest(3, savepoints.get(1));
     jobs[1] = report(3, savepoints.get(0));
-    advance();
+    advance(8);
     for (var job : jobs) checkpoint(job);
   }
 
   @Test
-  @Order(5)
+  @Order(6)
   void shardsSplitWhileTheyRunAndAnotherNodeIsKilled() throws Exception {
+    awaitReplicas();
     ask("split 32");
     assertTrue(TAKEN.get() < events.size());
     PERMITS.release(10 * events.size());
@@ -245,7 +267,7 @@ final class RetailTest {
   }
 
   @Test
-  @Order(6)
+  @Order(7)
   void theyReachTheResultAndNoItemHasGoneBack() throws Exception {
     becomes(
         "true",
@@ -256,5 +278,6 @@ final class RetailTest {
     assertEquals(List.of(), WENT_BACK);
     cancel(jobs[1]);
     ask("start a");
+    awaitReplicas();
   }
 }

@@ -51,10 +51,11 @@ final class SinkTest {
         Write.increment("c", "units", 2).id("once"),
         Write.put("d", Map.of("n", 1)),
         Write.delete("d"));
-    assertEquals(
+    // Only one replica has acknowledged them.
+    becomes(
         "{a={odd=[{$bytes=x}, 0.1, 1.0E30]}, b={price=2.55, tie=2}, "
             + "c={least=3, most=7, stock=9, tags=[y], units=2}}",
-        recordsOf(area));
+        () -> recordsOf(area));
   }
 
   @Test
