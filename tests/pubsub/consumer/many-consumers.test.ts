@@ -1,12 +1,10 @@
 /** The consumers of one process share their watch, and take turns to ask. */
 import test, { type ExecutionContext } from 'ava'
-import { pause } from '../../../engine/async/timers.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { startCluster } from '../../support/cluster.js'
-import { RequestSlots, POLL_SLOT_MS } from '../../../pubsub/pacing.js'
-import { AwaitedNodes } from '../../../pubsub/client/request-client.js'
+import { Topology } from '../../../engine/topology/topology.js'
+import { CACHE, startCluster } from '../../support/cluster.js'
+import { POLL_SLOT_MS } from '../../../pubsub/pacing.js'
 import type { Transport } from '../../../replication/transport/transport.js'
-import { VirtualTime } from '../../support/virtual-time.js'
 
 const MANY = 100
 
@@ -53,24 +51,6 @@ test('consumers that had settled find a change whose hint was lost (SPEC C6, C20
   t.deepEqual(await time.wait(Promise.all(next.slice(1))), Array(MANY - 1).fill('k'))
 })
 
-test('neither a silent replica nor a consumer that ends keeps a slot (SPEC C20)', async t => {
-  const time = new VirtualTime(1)
-  const one = limitsWith({ maxAskingConsumers: 1 })
-  const slots = new RequestSlots({
-    ports: time.ports('r'),
-    limits: one,
-    requests: { farthestRoundTripMs: 0, awaited: new AwaitedNodes(time.ports('r').clock) },
-    consumers: { size: 3 }
-  })
-  const [staying, ending] = [new AbortController(), new AbortController()]
-  void slots.run(staying.signal, () => new Promise(() => {}))
-  const ended = slots.run(ending.signal, () => Promise.resolve())
-  const last = slots.run(staying.signal, () => Promise.resolve(time.nowMs))
-  ending.abort()
-  await t.throwsAsync(ended, { code: 'ABORTED' })
-  t.is(await time.wait(last), POLL_SLOT_MS)
-})
-
 test('over a long link more consumers ask at once (SPEC C20)', async t => {
   const { time, seen, next, put } = await idleConsumers(t, 40)
   await put()
@@ -96,30 +76,74 @@ test('a consumer that waits to compare its digests is not idle (SPEC C20)', asyn
   t.deepEqual(await time.wait(ended), Array(MANY).fill(false))
 })
 
-// Each lease ran out, and so ever more requests went to a node that was slow already.
+/**
+ * Idle consumers with this many slots, and a write at node a that wakes them. Node b answers no
+ * read. The test decides when each poll is sent.
+ */
+async function woken (t: ExecutionContext, consumers: number, slots: number) {
+  const shape = { shards: 8, groups: 8 }
+  const few = limitsWith({ maxAskingConsumers: slots, maxFarAskingConsumers: slots })
+  const cluster = await startCluster(t, ['a', 'b'], { seed: 1, ...shape, replicas: 1, limits: few })
+  const keyAt = (node: string): string => {
+    const [held] = cluster.node(node).status().caches[CACHE]?.held ?? []
+    let i = 0
+    while (new Topology(shape).groupOfKey(`k${i}`) !== held?.group) i++
+    return `k${i}`
+  }
+  const cache = await cluster.client('r')
+  const all = Array.from({ length: consumers }, (_, n) => cache.consume({ group: `g${n}` }))
+  const next = all.map(async batches => (await batches.next()).done === false)
+  await cluster.time.advance(5000)
+  const transport = cluster.transports.get('r') as Transport
+  const publish = transport.publish.bind(transport)
+  const polls = { onSent: (send: () => void): void => send() }
+  transport.publish = (subject, bytes, replyTo) => {
+    const text = Buffer.from(bytes)
+    if (text.includes('poll')) polls.onSent(() => publish(subject, bytes, replyTo))
+    else if (!subject.endsWith('.q.b')) return publish(subject, bytes, replyTo)
+    return true
+  }
+  return {
+    time: cluster.time,
+    all,
+    next,
+    polls,
+    wake: () => cluster.time.wait(cluster.cache('a').put(keyAt('a'), { n: 1 })),
+    askSilentNode: () => void cache.get(keyAt('b')).catch(() => {})
+  }
+}
+
+test('neither a lost poll nor a consumer that ends keeps a slot (SPEC C20)', async t => {
+  const { time, all, next, polls, wake } = await woken(t, 3, 1)
+  const sentMs: number[] = []
+  polls.onSent = send => {
+    if (sentMs.push(time.nowMs) > 1) send()
+  }
+  await wake()
+  await time.until(() => sentMs.length > 0, 'the first poll')
+  void all[1]?.return()
+  t.true(await time.wait(Promise.resolve(next[2])))
+  t.deepEqual(sentMs.map(atMs => Math.round(atMs - (sentMs[0] ?? 0))), [0, POLL_SLOT_MS])
+})
+
+// If slots expired while a slow node answers, it would get ever more requests.
 test('no further consumer asks a slow replica, unless another is silent (SPEC C20)', async t => {
+  const slots = 4
   for (const hasSilent of [false, true]) {
-    const time = new VirtualTime(1)
-    const ports = time.ports('r')
-    const awaited = new AwaitedNodes(ports.clock)
-    const slots = new RequestSlots({
-      ports,
-      limits: limitsWith({ maxAskingConsumers: 4 }),
-      requests: { farthestRoundTripMs: 0, awaited },
-      consumers: { size: 40 }
-    })
-    if (hasSilent) awaited.asked('silent')
-    let [asking, most, freeMs] = [0, 0, 0]
-    const ask = async (): Promise<void> => {
-      const ended = awaited.asked('slow')
-      most = Math.max(most, ++asking)
+    const { time, next, polls, wake, askSilentNode } = await woken(t, 20, slots)
+    const { timers } = time.ports('queue')
+    let [queued, most, freeMs] = [0, 0, 0]
+    polls.onSent = send => {
+      most = Math.max(most, ++queued)
       freeMs = Math.max(freeMs, time.nowMs) + POLL_SLOT_MS * 0.6
-      await pause(ports.timers, freeMs - time.nowMs)
-      asking--
-      ended(true)
+      timers.after(freeMs - time.nowMs, () => {
+        queued--
+        send()
+      })
     }
-    const { signal } = new AbortController()
-    await time.wait(Promise.all(Array.from({ length: 40 }, () => slots.run(signal, ask))))
-    t.is(most > 4, hasSilent)
+    if (hasSilent) askSilentNode()
+    await wake()
+    await time.wait(Promise.all(next))
+    t.is(most > slots, hasSilent)
   }
 })

@@ -4,9 +4,11 @@ import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { PartitionResync,
   type PartitionResyncParts } from '../../../replication/rebalance/partition-resync.js'
+import { startCluster } from '../../support/cluster.js'
+import { PeerRequests } from '../../support/peer-requests.js'
 
 /** The requests that were under way together in each round trip, and the replicas that count. */
-async function roundTripsWith (peers: readonly string[], late = '') {
+async function roundTripsWith (peers: readonly string[]) {
   const roundTrips: string[] = []
   const sentRoster = new Set<string>()
   const exchanged: string[] = []
@@ -25,7 +27,7 @@ async function roundTripsWith (peers: readonly string[], late = '') {
   const resync = new PartitionResync({
     moving: { postponed: new Set() },
     held: { resyncs, contactLosses: 0 } as unknown as PartitionResyncParts['held'],
-    canAsk: peer => peer !== late || roundTrips.length > 0,
+    canAsk: () => true,
     fetcher: {
       fetchRoster: peer => ask(`roster ${peer}`).then(() => true),
       prefetch: (_, groups) => Promise.resolve(groups),
@@ -41,11 +43,11 @@ async function roundTripsWith (peers: readonly string[], late = '') {
     for (const answer of asked.values()) answer()
     asked.clear()
     await roundTrip()
-    if (late !== '') resync.step()
   }
   return { roundTrips, exchanged }
 }
 
+// In a cluster, the repairs of gaps run beside the resync, and hide this order.
 test('replicas are asked concurrently, and one is fetched from first (SPEC R19)', async t => {
   t.deepEqual(await roundTripsWith(['a', 'b', 'c', 'd']), {
     roundTrips: ['roster a, roster b, roster c', 'fetch a', 'fetch b, fetch c, roster d',
@@ -54,9 +56,24 @@ test('replicas are asked concurrently, and one is fetched from first (SPEC R19)'
   })
 })
 
-test('a replica that returns later is asked beside the first one (SPEC R19)', async t => {
-  t.deepEqual(await roundTripsWith(['a', 'b'], 'b'), {
-    roundTrips: ['roster a', 'fetch a, roster b', 'fetch b'],
-    exchanged: ['a', 'b']
-  })
+test('a replica that returns later is asked beside a slow one (SPEC R19)', async t => {
+  const shape = { shards: 1, groups: 1, replicas: 3 }
+  const cluster = await startCluster(t, ['a', 'b', 'c'], { seed: 1, ...shape })
+  const { network, time } = cluster
+  network.disconnect('a')
+  await time.advance(5000)
+  const asked = new Set<string>()
+  const requests = new PeerRequests(cluster)
+  requests.delayOf = ({ sender, receiver, op }) => {
+    if (sender === 'a' && op === 'roster') asked.add(receiver)
+    return sender === 'a' ? 2500 : 0
+  }
+  network.partition('a', 'c')
+  network.reconnect('a')
+  await time.until(() => asked.has('b'), 'the request to b')
+  network.heal()
+  await time.advance(1500)
+  t.deepEqual([...asked], ['b', 'c'])
+  requests.delayOf = () => 0
+  await cluster.untilSettled()
 })

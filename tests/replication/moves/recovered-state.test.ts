@@ -1,153 +1,138 @@
 /** The replica that a node fetches from must get all that the node recovered from its store. */
-import test from 'ava'
-import { TimeoutError } from '../../../engine/errors.js'
-import { limits } from '../../../engine/limits.js'
-import { covers, type StateVector } from '../../../engine/base/state-vector.js'
+import test, { type ExecutionContext } from 'ava'
+import { covers, decodeStateVector, type StateVector } from '../../../engine/base/state-vector.js'
+import { limits, limitsWith } from '../../../engine/limits.js'
 import { recoveryTimeoutMs } from '../../../engine/timing.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import type { ReplicationEvent } from '../../../replication/events.js'
-import { RecoveredState } from '../../../replication/rebalance/recovered-state.js'
 import type { PeerClient } from '../../../replication/peers/peer-client.js'
-import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
+import { RecoveredState } from '../../../replication/rebalance/recovered-state.js'
+import { CACHE, startCluster } from '../../support/cluster.js'
+import { LOST, PeerRequests, type SentRequest } from '../../support/peer-requests.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const PACE = { heartbeatMs: 500, failureTimeoutMs: 3000 }
+const TIMEOUT_MS = recoveryTimeoutMs(PACE)
+const SHAPE = { shards: 3, groups: 1 }
+const WAITS = /^old is waiting until (\w) has fetched the data of placement group 0 .* recovered/
 
-/** Four shards in two placement groups: the even ones are in group 0. Replica b has `theirs`. */
-function recovering () {
-  const time = new VirtualTime(1)
-  const theirs = new Map<number, StateVector>()
-  const events: ReplicationEvent[] = []
-  const fetched: string[] = []
-  const members = new Map([['a', 1], ['b', 1], ['c', 2]])
-  const context = {
-    cache: 'prices',
-    topology: new Topology({ shards: 4, groups: 2 }),
-    self: { id: 'a', incarnation: 1 },
-    limits: { ...limits, maxItemsPerRequest: 1 },
-    ports: time.ports('a'),
-    membership: { pace: PACE, members },
-    onEvent: (event: ReplicationEvent) => events.push(event)
-  } as unknown as CacheContext
-  const replica = { isFetching: false }
-  const server = new PeerServer(context, {
-    shards: {
-      hasSeen: (shard: number, all: StateVector) => covers(theirs.get(shard) ?? new Map(), all)
-    },
-    held: { has: () => true },
-    named: { add: () => {} },
-    isFetching: () => replica.isFetching,
-    fetch: (peer: string, group: number) => fetched.push(`${group} of ${peer}`)
-  } as unknown as PeerServerParts)
-  let isAway = false
-  const client = {
-    life: (id: string) => ({ id, incarnation: members.get(id) }),
-    ask: (_: unknown, op: string, request: object) =>
-      isAway
-        ? Promise.reject(new TimeoutError('takes at b', 3000))
-        : server.answer({ op, cache: 'prices', to: 1, ...request })
-  } as unknown as PeerClient
-  const untold = { facts: new Map(), shards: [], unlike: [], left: [] }
-  const recovered = new RecoveredState(context, client, { compare: () => Promise.resolve(untold) })
-  /** Asks b with every heartbeat. @returns the groups that do not wait at the end */
-  const askFor = async (ms: number): Promise<number[]> => {
-    for (let left = ms; left > PACE.heartbeatMs; left -= PACE.heartbeatMs) {
-      await time.advance(PACE.heartbeatMs)
-      if ((await recovered.takenBy('b', [0])).length > 0) return [0]
-    }
-    return []
-  }
+/**
+ * Node `old` returns with one record in each shard to replicas that started empty while it was
+ * down. Their requests are lost, so they cannot fetch from it. A reply has room for one record.
+ */
+async function returned (t: ExecutionContext, replicas: readonly string[] = ['a']) {
+  const cluster = await startCluster(t, ['old'], {
+    seed: 1,
+    ...SHAPE,
+    replicas: 3,
+    limits: limitsWith({ maxDiffReplyBytes: 1000 })
+  })
+  const topology = new Topology(SHAPE)
+  const keys = new Map<number, string>()
+  for (let i = 0; keys.size < SHAPE.shards; i++) keys.set(topology.shardOf(`k${i}`), `k${i}`)
+  for (const key of keys.values()) void cluster.cache('old').put(key, { text: 'x'.repeat(700) })
+  await cluster.flush()
+  await cluster.close('old')
+  await cluster.start(...replicas)
+  await cluster.untilSettled()
+  const requests = new PeerRequests(cluster)
+  const onlyOld = ({ sender }: SentRequest): number => sender === 'old' ? 0 : LOST
+  requests.delayOf = onlyOld
+  const old = await cluster.startNode('old')
+  await cluster.time.until(() => WAITS.test(old.waitsFor ?? ''), 'old to wait for a replica')
   return {
-    time,
-    theirs,
-    replica,
-    events,
-    fetched,
-    members,
-    recovered,
-    askFor,
-    setAway: (away: boolean) => {
-      isAway = away
-    }
+    cluster,
+    time: cluster.time,
+    requests,
+    onlyOld,
+    old,
+    recordsAt: (name: string) => cluster.node(name).status().caches[CACHE]?.records,
+    gaveUp: (): boolean =>
+      cluster.events.some(({ node, event }) =>
+        node === 'old' && event.type === 'repair-failed' &&
+        String(event.error).includes('a did not accept the data')
+      )
   }
 }
 
-test('a group waits until its replica has every shard that was recovered (SPEC R25)', async t => {
-  const { theirs, fetched, recovered } = recovering()
-  t.deepEqual(await recovered.takenBy('b', [0, 1]), [0, 1], 'nothing was recovered')
-  recovered.add(0, () => new Map([[7, 5]]))
-  recovered.add(2, () => new Map([[7, 1], [8, 2]]))
-  t.deepEqual(await recovered.takenBy('b', [0, 1]), [1])
-  t.deepEqual(fetched, ['0 of a', '0 of a'], 'one question for each shard')
-  t.regex(
-    recovered.lack(0) ?? '',
-    /a is waiting until b has fetched the data of placement group 0 .* that a recovered/
-  )
-  t.is(recovered.lack(1), undefined)
-  theirs.set(0, new Map([[7, 5]])).set(2, new Map([[7, 1], [8, 1]]))
-  t.deepEqual(await recovered.takenBy('b', [0, 1]), [1], 'one entry of shard 2 is missing')
-  theirs.set(2, new Map([[7, 1], [8, 2], [9, 9]]))
-  t.deepEqual(await recovered.takenBy('b', [0, 1]), [0, 1])
+test('a node is not ready until its replica has all that it recovered (SPEC R25)', async t => {
+  const { time, requests, old, recordsAt, gaveUp } = await returned(t)
+  await time.advance(TIMEOUT_MS / 2)
+  t.regex(old.waitsFor ?? '', WAITS)
+  requests.delayOf = () => 0
+  await time.wait(old.whenReady())
+  t.deepEqual([recordsAt('a'), gaveUp()], [SHAPE.shards, false])
 })
 
-test('a replica that takes nothing more holds nothing up for ever (SPEC R25)', async t => {
-  const { time, theirs, events, recovered, askFor } = recovering()
-  const timeoutMs = recoveryTimeoutMs(PACE)
-  recovered.add(0, () => new Map([[7, 5]]))
-  recovered.add(2, () => new Map([[7, 5]]))
-  t.deepEqual(await recovered.takenBy('b', [0]), [])
-  t.deepEqual(await askFor(timeoutMs), [])
-  theirs.set(0, new Map([[7, 5]]))
-  t.deepEqual(await recovered.takenBy('b', [0]), [], 'it took one of two shards')
-  t.deepEqual([await askFor(timeoutMs), events], [[], []])
-  await time.advance(PACE.heartbeatMs)
-  t.deepEqual(await recovered.takenBy('b', [0]), [0])
-  t.like(events, [{ type: 'repair-failed', node: 'b' }])
-  t.is(recovered.lack(0), undefined)
+test('a replica that takes nothing is waited for until a timeout (SPEC R25)', async t => {
+  const { time, old, recordsAt, gaveUp } = await returned(t)
+  await time.advance(TIMEOUT_MS - 1000)
+  t.regex(old.waitsFor ?? '', WAITS)
+  await time.wait(old.whenReady(), 'old to give up', 3000)
+  t.deepEqual([recordsAt('a'), gaveUp()], [0, true])
+})
+
+test('each shard that the replica takes restarts the timeout (SPEC R25)', async t => {
+  const { time, requests, old, recordsAt, gaveUp } = await returned(t)
+  let nextMs = time.nowMs + TIMEOUT_MS / 2
+  requests.delayOf = ({ sender, op }) => {
+    if (sender === 'old' || op !== 'pull') return 0
+    if (time.nowMs < nextMs) return LOST
+    nextMs = time.nowMs + TIMEOUT_MS / 2
+    return 0
+  }
+  const beganMs = time.nowMs
+  await time.wait(old.whenReady())
+  t.true(time.nowMs - beganMs > TIMEOUT_MS)
+  t.deepEqual([recordsAt('a'), gaveUp()], [SHAPE.shards, false])
 })
 
 test('the time in which a replica was out of reach does not count (SPEC R25)', async t => {
-  const { time, events, recovered, setAway } = recovering()
-  recovered.add(0, () => new Map([[7, 5]]))
-  t.deepEqual(await recovered.takenBy('b', [0]), [])
-  setAway(true)
-  await time.advance(recoveryTimeoutMs(PACE) / 2)
-  await t.throwsAsync(recovered.takenBy('b', [0]), { code: 'TIMEOUT' })
-  await time.advance(recoveryTimeoutMs(PACE))
-  setAway(false)
-  t.deepEqual([await recovered.takenBy('b', [0]), events], [[], []])
+  const { time, requests, onlyOld, old, gaveUp } = await returned(t)
+  await time.advance(1000)
+  requests.delayOf = () => LOST
+  await time.advance(TIMEOUT_MS * 1.5)
+  requests.delayOf = onlyOld
+  await time.advance(TIMEOUT_MS / 2)
+  t.regex(old.waitsFor ?? '', WAITS)
+  t.false(gaveUp())
 })
 
-test('another replica is asked for all of it again (SPEC R25)', async t => {
-  const { theirs, members, recovered } = recovering()
-  recovered.add(0, () => new Map([[7, 5]]))
-  theirs.set(0, new Map([[7, 5]]))
-  t.deepEqual(await recovered.takenBy('b', [0]), [0])
-  theirs.clear()
-  t.deepEqual(await recovered.takenBy('c', [0]), [])
-  t.regex(recovered.lack(0) ?? '', /a is waiting until c has/)
-  members.delete('c')
-  t.is(recovered.lack(0), undefined, 'c has left, and another one is asked next')
+test('if that replica dies, another one has to take the data (SPEC R25)', async t => {
+  const { cluster, time, requests, old, recordsAt } = await returned(t, ['a', 'b'])
+  const awaited = (): string => WAITS.exec(old.waitsFor ?? '')?.[1] ?? ''
+  const [dead, other] = awaited() === 'a' ? ['a', 'b'] : ['b', 'a']
+  cluster.kill(dead)
+  await time.until(() => awaited() === other, 'old to wait for the other replica', TIMEOUT_MS)
+  requests.delayOf = () => 0
+  await time.wait(old.whenReady())
+  t.is(recordsAt(other), SHAPE.shards)
 })
 
-test('a replica that fetches stops the clock, and does not set it back (SPEC R25)', async t => {
-  const { replica, events, recovered, askFor } = recovering()
-  const timeoutMs = recoveryTimeoutMs(PACE)
-  recovered.add(0, () => new Map([[7, 5]]))
-  t.deepEqual(await askFor(timeoutMs * 0.75), [])
-  replica.isFetching = true
-  t.deepEqual([await askFor(timeoutMs * 3), events], [[], []])
-  replica.isFetching = false
-  t.deepEqual(await askFor(timeoutMs / 2), [0])
-})
-
+// In a cluster, this needs a cold shard whose damage shows only after it was offered.
 test('a group does not wait for what the store has lost since its start (SPEC R25)', async t => {
-  const { theirs, recovered } = recovering()
+  const context = {
+    topology: new Topology(SHAPE),
+    self: { id: 'old' },
+    limits,
+    ports: new VirtualTime(1).ports('old'),
+    membership: { pace: PACE }
+  } as unknown as CacheContext
+  let theirs: StateVector = new Map()
+  const client = {
+    life: (id: string) => ({ id, incarnation: 1 }),
+    ask: async (_: unknown, __: string, { shards }: SentRequest<'takes'>) => ({
+      lacking: shards.filter(([, known]) => !covers(theirs, decodeStateVector(known, limits)))
+        .map(([shard]) => shard),
+      isFetching: false
+    })
+  } as unknown as PeerClient
+  const round = { facts: new Map(), shards: [], unlike: [], left: [] }
+  const recovered = new RecoveredState(context, client, { compare: () => Promise.resolve(round) })
   recovered.add(0, () => new Map([[7, 5]]))
-  t.deepEqual(await recovered.takenBy('b', [0]), [])
+  t.deepEqual(await recovered.takenBy('a', [0]), [])
   recovered.lost(0, () => new Map([[7, 2]]))
-  t.deepEqual(await recovered.takenBy('b', [0]), [], 'what is left has to be taken')
-  theirs.set(0, new Map([[7, 2]]))
-  t.deepEqual(await recovered.takenBy('b', [0]), [0])
+  t.deepEqual(await recovered.takenBy('a', [0]), [], 'what is left has to be taken')
+  theirs = new Map([[7, 2]])
+  t.deepEqual(await recovered.takenBy('a', [0]), [0])
 })

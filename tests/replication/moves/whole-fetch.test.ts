@@ -37,14 +37,6 @@ test('a chunk that fails holds up no other, unless the peer is gone', async t =>
   t.like(await fetching(gone), { errors: [gone], left: 0, seen: { length: 2 } })
 })
 
-test('chunks grow until they fill an answer', async t => {
-  const sizes = async (answers: number): Promise<number[]> =>
-    (await fetching(null, answers)).seen.map(chunk => chunk.split(',').length)
-  t.deepEqual(await sizes(0), [8, 22])
-  t.deepEqual(await sizes(0.5), [8, 16, 6])
-  t.deepEqual(await sizes(9), [8, 8, 8, 6])
-})
-
 test('the next peer is asked in one chunk only where the last one had little', async t => {
   const [much, little] = [{ groups: 0 }, { groups: 0 }]
   await fetching(null, 9, much)

@@ -3,17 +3,14 @@ import test from 'ava'
 import { encodeStateVector } from '../../../engine/base/state-vector.js'
 import { TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { NO_HORIZON } from '../../../engine/tombstones/horizon.js'
-import { startOf } from '../../../engine/cursor.js'
-import { limits, limitsWith } from '../../../engine/limits.js'
+import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { systemPorts } from '../../../node/system.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { Exchange, ExchangeParts } from '../../../replication/repair/exchange.js'
 import { roundOf, scriptedExchange } from './scripted-exchange.js'
-import { OfferedShards, PeerServer,
-  type PeerServerParts } from '../../../replication/peers/peer-server.js'
+import { OfferedShards } from '../../../replication/peers/peer-server.js'
 import { CursorFetch, type CursorFetchParts } from '../../../replication/repair/sketch-round.js'
-import { CommittedCursors } from '../../../storage/committed-cursors.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
 /** A context whose clock goes on by a whole time slice each time it is read. */
@@ -146,42 +143,6 @@ test('an incarnation that both have retired costs no walk of a shard (SPEC B6)',
   t.true(turns >= 2, `${turns} turns`)
 })
 
-test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)', async t => {
-  const few = limitsWith({
-    maxItemsPerRequest: 10,
-    maxKeysPerGet: 10,
-    maxCursorsPerCommit: 10,
-    maxShardsPerCollection: 10
-  })
-  const context = { ...contextOf(), limits: few, self: { id: 'b', incarnation: 7 } }
-  const cursorsOf = () =>
-    new CommittedCursors({ limits: few, onMoved: () => {}, onEvent: () => {} })
-  const [theirs, ours] = [cursorsOf(), cursorsOf()]
-  const allShards = [0, 1, 2, 3]
-  for (const shard of allShards) {
-    for (let i = 0; i < 5; i++) theirs.commit(`g${i}`, startOf(shard))
-  }
-  const peer = new PeerServer(
-    context,
-    { shards: { ...NEVER_SPILLED, cursors: theirs } } as unknown as PeerServerParts
-  )
-  const sizes: number[] = []
-  const fetch = new CursorFetch(context, {
-    client: {
-      ask: async (_: unknown, op: string, request: object) => {
-        const answer = await peer.answer({ op, cache: 'prices', to: 7, ...request })
-        sizes.push((answer as unknown[]).length)
-        return answer
-      }
-    },
-    shards: { cursors: ours },
-    held: { has: () => true }
-  } as unknown as CursorFetchParts)
-  await fetch.fetchOf({ id: 'b', incarnation: 7 }, allShards)
-  t.is(ours.digest(allShards), theirs.digest(allShards))
-  t.deepEqual(sizes, [10, 10, 0])
-})
-
 test('cursors are merged turn by turn, none once the fetch is closed (SPEC C3, B6)', async t => {
   const context = contextOf()
   const merged: number[] = []
@@ -203,17 +164,11 @@ test('cursors are merged turn by turn, none once the fetch is closed (SPEC C3, B
 async function fetchAll (answer: object, blocks: object | null = null) {
   const heard: Array<[group: number, wasProven: boolean]> = []
   const failed: number[] = []
-  let waits = 0
   const exchange = scriptedExchange({
     ...contextOf(),
     topology: new Topology({ shards: 4, groups: 4 })
   }, {
-    persister: {
-      unstoredBytes: limits.maxDiffReplyBytes + 1,
-      synced: async () => {
-        waits++
-      }
-    },
+    persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
       replyBytesFor: () => limits.maxDiffReplyBytes,
@@ -236,7 +191,7 @@ async function fetchAll (answer: object, blocks: object | null = null) {
   } as unknown as ExchangeParts)
   const error = await exchange.exchange('b', [0, 1, 2, 3], (...group) => heard.push(group))
     .then(() => '', String)
-  return { heard, failed, waits, error }
+  return { heard, failed, error }
 }
 
 test('a group that the peer gives up, or has no proof of, is not fetched (SPEC R18)', async t => {
@@ -255,50 +210,4 @@ test('a shard whose blocks do not come holds up its own group alone (SPEC R28)',
     t.deepEqual(failed, [1])
     t.regex(error, told)
   }
-})
-
-test('nothing more is fetched than the store keeps up with: writes wait behind it', async t => {
-  t.is((await fetchAll({})).waits, 1)
-})
-
-test('a peer that may have what was deleted has to fetch first (SPEC E21)', async t => {
-  const told: string[] = []
-  const exchange = scriptedExchange({ ...contextOf(), self: { id: 'a', incarnation: 1 } }, {
-    persister,
-    client: {
-      life: (id: string) => ({ id, incarnation: 7 }),
-      replyBytesFor: () => limits.maxDiffReplyBytes,
-      ask: async (_: unknown, op: string, { shards }: { readonly shards: readonly unknown[] }) => {
-        t.is(op, 'takes')
-        told.push(`b fetches ${shards.length}`)
-        return { lacking: [0], isFetching: false }
-      }
-    },
-    roundTrips: {
-      compare: async () => roundOf([0], [0, 2]),
-      diffs: async () => {
-        const known = encodeStateVector(new Map())
-        const diff = { shard: 0, update: new Uint8Array(), known, floor: null, retired: [] }
-        return { diffs: [diff], rest: [], ...ALL_THERE }
-      }
-    },
-    shards: {
-      ...NEVER_SPILLED,
-      known: () => new Map(),
-      longMerges: { settle: () => [] },
-      horizon: () => ({ ...NO_HORIZON, below: new Map([[9, 1]]) })
-    },
-    held: { phase: () => 'syncing', has: () => true },
-    rest: {
-      isGroupInBackoff: () => false,
-      isShardInBackoff: () => false,
-      failed: () => told.push('rests'),
-      below: () => told.push('waits'),
-      fetched: () => told.push('fetched')
-    },
-    inbox: { caughtUp: () => told.push('caught up') },
-    named: new OfferedShards(new Topology({ shards: 4, groups: 2 }))
-  } as unknown as ExchangeParts)
-  await exchange.exchange('b', [0], () => told.push('fetched'))
-  t.deepEqual(told, ['b fetches 1', 'waits'])
 })

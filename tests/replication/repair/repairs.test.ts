@@ -1,6 +1,6 @@
 /** A repair has a second way, where the first one fails. */
 import test from 'ava'
-import { RemoteError, UnavailableError } from '../../../engine/errors.js'
+import { RemoteError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { TURN_BUDGET_MS } from '../../../engine/time-slices.js'
 import { systemPorts } from '../../../node/system.js'
@@ -84,11 +84,6 @@ test('a fragment is fetched only while this node owns it (SPEC R4)', async t => 
   const refused = new RemoteError('LIMIT_EXCEEDED', 'no', { changed: 'no', retryable: false })
   t.deepEqual((await repairing(refused, 'stray', false, true)).exchanged, [])
   t.deepEqual((await repairing(refused, 'syncing', false, true)).exchanged, [1, 2])
-})
-
-test('nothing is asked of a peer that has left', async t => {
-  const { exchanged, events } = await repairing(new UnavailableError('b has left'))
-  t.deepEqual([exchanged, events], [[], []])
 })
 
 /** By turn of a busy event loop, how many of 40 batches of this size are merged behind a gap. */

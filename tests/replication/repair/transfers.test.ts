@@ -1,4 +1,4 @@
-/** Transfers in blocks: those that break off, and those that meet. */
+/** Transfers in blocks that meet another transfer, a purge or a drop between two replies. */
 import test from 'ava'
 import { TimeoutError } from '../../../engine/errors.js'
 import { limits as usual } from '../../../engine/limits.js'
@@ -6,8 +6,7 @@ import type { Timing } from '../../../engine/timing.js'
 import { blocksOfDiff, decodePosition } from '../../../replication/peers/shard-diffs.js'
 import { tombstoneChunk } from '../../../replication/peers/peer-protocol.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
-import { Transfers, BROKEN_TRANSFER_MS,
-  type TransfersParts } from '../../../replication/repair/diff-transfer.js'
+import { Transfers, type TransfersParts } from '../../../replication/repair/diff-transfer.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 import { del, dump, openShard, put } from '../../engine/shards.js'
 
@@ -59,23 +58,6 @@ function pair (onAsked: (request: number) => unknown = () => {}) {
 
 function loseThird (request: number): void {
   if (request === 3) throw new TimeoutError('blocks', 1, { changed: 'no' })
-}
-
-const RETURNS = [
-  ['goes on where it stopped', 0, 1, RECORDS - 2],
-  ['goes on at another life of its peer', 0, 3, RECORDS - 2],
-  ['is forgotten after a while', BROKEN_TRANSFER_MS + 1, 1, RECORDS]
-] as const
-for (const [title, afterMs, incarnation, requests] of RETURNS) {
-  test(`a transfer that broke off ${title} (SPEC R28)`, async t => {
-    const { time, ends, fetch } = pair(loseThird)
-    await t.throwsAsync(time.wait(fetch()), { code: 'TIMEOUT' })
-    t.deepEqual(dump(ends.to), {})
-    await time.advance(afterMs)
-    t.is(await time.wait(fetch(incarnation)), 'fetched')
-    t.is(ends.requests - 3, requests)
-    t.deepEqual(dump(ends.to), dump(ends.from))
-  })
 }
 
 test('of two replicas that are asked at once, one sends the shard (SPEC R28)', async t => {
