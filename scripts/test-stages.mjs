@@ -13,7 +13,7 @@ const LONG = 'tests/**/*.long.js'
 /** These call the library, and start no Millpond process. */
 const LIBRARY = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
 /** Clusters of real processes under faults and load. A second one would be a fault of its own. */
-const ALONE = ['tests/real/{stories,planted}.long.js', 'tests/chaos/**/*.long.js',
+const ALONE = ['tests/real/{scenarios,planted}.long.js', 'tests/chaos/**/*.long.js',
   'tests/storage/killed.long.js', 'tests/package/installed.long.js', 'tests/cli/chaos.long.js',
   'tests/examples/pipeline.long.js']
 /** These have virtual time, so they can live on the processor time that others leave. */

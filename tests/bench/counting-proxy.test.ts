@@ -41,7 +41,7 @@ async function joined (t: ExecutionContext) {
   return { proxy, node, far, got }
 }
 
-test('each byte is counted once, by direction and kind, and an answer by its question', async t => {
+test('each byte is counted once, by direction and kind, and an answer by its request', async t => {
   const { proxy, node, far, got } = await joined(t)
   const traffic = proxy.watch()
   node.write(HEARTBEAT + REQUEST)

@@ -631,7 +631,7 @@ test.serial('consume ends when its reader has left, though nothing changes (SPEC
   t.like(await socket.ended, { status: 0, stderr: '' })
 })
 
-test.serial('consume ends by SIGTERM while its reader stands still (SPEC I5)', async t => {
+test.serial('consume ends by SIGTERM while its reader stalls (SPEC I5)', async t => {
   const where = place()
   await oneNode(t, where)
   // JSON escapes these: each line has 1.5 MB, so not even the smallest batch fits into the pipe.

@@ -1,5 +1,5 @@
 /**
- * `consume` and `groups monitor` as users run them, while nodes and members are killed. The story
+ * `consume` and `groups monitor` as users run them, while nodes and members die. The scenario
  * `everything-killed` (verification/chaos/scenarios-nodes.ts) kills writers and servers as well.
  */
 import { mkdtempSync, rmSync } from 'node:fs'

@@ -74,7 +74,7 @@ test('equal shards, groups and cursors have the same digests in every release (S
   })
 })
 
-test('a floor and a snapshot have the same bytes for ever', t => {
+test('a GC horizon and a snapshot have the same bytes for ever', t => {
   const deletes = [new Entry('k', 1000, 1000, NO_ROW, true, 7, 4),
     new Entry('other', 900, 900, rowOf({ price: undefined }), false, 300, 1)]
   const shard = openShard(7)
@@ -112,7 +112,7 @@ test('a snapshot of form 3 is still read, and its count of records is a bound (S
   })
 })
 
-test('the floors and snapshots of schema 10 are still read (SPEC S23)', t => {
+test('the GC horizons and snapshots of schema 10 are still read (SPEC S23)', t => {
   const horizonIn = (text: string) => decodeSchema10Horizon(Buffer.from(text, 'hex'), limits)
   const horizon = horizonIn(
     '0602ac02020705e80754' +
@@ -146,7 +146,7 @@ test('the floors and snapshots of schema 10 are still read (SPEC S23)', t => {
   })
 })
 
-test('the grave of a removal has the same bytes for ever', t => {
+test('the compacted tombstone of a removal has the same bytes for ever', t => {
   const claims = [
     { kind: 'remove', field: 'tags', epoch: 9, element: 'x', writer: 5, sequence: 3 } as const
   ]

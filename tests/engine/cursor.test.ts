@@ -207,7 +207,7 @@ test('a reader that reads on stands further on than before (SPEC C3)', async t =
   }))
 })
 
-test('a record that two readers saw in pieces does not count as seen whole (SPEC C1)', t => {
+test('a record that two readers saw in chunks does not count as seen whole (SPEC C1)', t => {
   const [a, b] = [openShard(1), openShard(2)]
   const shown: string[] = []
   a.write(put('k', 1, { x: 1 }))
@@ -220,7 +220,7 @@ test('a record that two readers saw in pieces does not count as seen whole (SPEC
   t.true(shown.includes(stateOf('k', { x: 1, y: 1 })))
 })
 
-test('pieces two readers saw do not make a whole, though each knew of the other (SPEC C1)', t => {
+test('chunks two readers saw do not make a whole, though each knew of the other (SPEC C1)', t => {
   const shards = [openShard(1), openShard(2)] as const
   const shown: string[] = []
   const readers = shards.map((shard, i) => {

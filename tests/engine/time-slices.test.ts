@@ -57,7 +57,7 @@ test('a time slice is over when a timer that must not be late is due (SPEC B6)',
   t.false(turns.isOver())
 })
 
-test('small pieces look at the clock now and then, and see that the time slice is over', t => {
+test('small chunks look at the clock now and then, and see that the time slice is over', t => {
   const { ports, work } = loop()
   const turns = new TimeSlicer(ports)
   const ask = () => Array.from({ length: 100 }, () => turns.isOverSampled()).filter(Boolean).length
@@ -107,7 +107,7 @@ async function orderOf (aheadMs: number): Promise<string> {
   return order
 }
 
-test('work that goes ahead waits for no whole queue with each piece (SPEC B6)', async t => {
+test('work that goes ahead waits for no whole queue with each chunk (SPEC B6)', async t => {
   t.is(await orderOf(1), 'a1b2c3def')
 })
 
@@ -154,7 +154,7 @@ test('after a long turn work goes ahead for half as long, and only then (SPEC B6
   t.deepEqual(await sharesBeside(messagesMs, 'run'), [5, 5, 5, 5, 5, 5])
 })
 
-test('what follows from its own pieces earns work no credit (SPEC B6)', async t => {
+test('what follows from its own chunks earns work no credit (SPEC B6)', async t => {
   t.deepEqual(await sharesBeside([5000, 0, 0], 'runWithPriority', 9), [10, 1, 1])
 })
 
@@ -164,7 +164,7 @@ test('all work of one event loop shares its turns', t => {
   t.not(timeSlicerOf(ports), timeSlicerOf(loop().ports))
 })
 
-test('on simulated time timers fire between pieces of a long loop (SPEC B6)', async t => {
+test('on simulated time timers fire between chunks of a long loop (SPEC B6)', async t => {
   const time = new VirtualTime(1)
   const ports = time.ports('a')
   let workMs = 0 // the loop works for so long beyond the simulated time

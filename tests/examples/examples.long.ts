@@ -7,7 +7,7 @@ const run = async (example: string) =>
   (await promisify(execFile)(process.execPath, ['--import=tsx', `examples/${example}.ts`])).stdout
     .trim().split('\n')
 
-test('the cluster example survives the loss of a holder', async t => {
+test('the cluster example survives the loss of a replica', async t => {
   t.deepEqual(await run('cluster'), ['{ price: 2.6 }'])
 })
 

@@ -16,7 +16,7 @@ interface Planned {
   readonly fire: () => void
 }
 
-test.serial('a delay of more than 24 days is waited for in pieces, and can be cancelled', t => {
+test.serial('a delay of more than 24 days is waited for in parts, and can be cancelled', t => {
   const planned: Planned[] = []
   const { setTimeout: real, clearTimeout: realClear } = globalThis
   t.teardown(() => {

@@ -1,5 +1,5 @@
 /**
- * A node joins, and cannot finish its fetch: the only replica stands still, NATS is away, or the
+ * A node joins, and cannot finish its fetch: the only replica stalls, NATS is away, or the
  * fetch is held (support/fetch-gate.ts). Meanwhile the node is not ready, answers no read, takes no
  * operation, and keeps no majority waiting.
  */
@@ -74,7 +74,7 @@ async function midFetch (t: ExecutionContext, nodes: readonly string[] = ['a']) 
   }
 }
 
-test.serial('a joiner refuses while its only holder stands still (SPEC R18, R20, R24)', async t => {
+test.serial('a joiner refuses while its only replica stalls (SPEC R18, R20, R24)', async t => {
   const { cluster, client, cache, count, until, goOn, isNotReady, endsWith } = await midFetch(t)
   await isNotReady()
   cluster.signal('a', 'SIGSTOP')
@@ -88,7 +88,7 @@ test.serial('a joiner refuses while its only holder stands still (SPEC R18, R20,
   await sleep(TEMPTED_MS)
   const { held = [] } = (await patientStatus(client, 'joiner')).caches[CHAOS_CACHE] ?? {}
   t.true(held.filter(({ phase }) => phase === 'syncing').length > held.length / 2)
-  // A group of the first chunk may be proven, and answer.
+  // A group of the first chunk may be in sync, and answer.
   const reads = await Promise.all(KEYS.map(key => outcomeOf(cache.get(key, BRIEF))))
   t.deepEqual(unrefused(reads).filter(({ value }) => value === undefined), [], 'not found')
   // Copies of the increments that are under way: they count once.

@@ -39,7 +39,7 @@ test.serial('calls in flight go on when the connection drops (SPEC K2, R11)', as
   t.deepEqual(await written(), [{ price: 2 }, { n: 1 }, { n: 1 }])
 })
 
-test.serial('calls in flight go to another holder when theirs is gone (SPEC K2)', async t => {
+test.serial('calls in flight go to another replica when theirs is gone (SPEC K2)', async t => {
   const cluster = await Cluster.start(t, { nodes: ['a', 'b'], clients: [] })
   const client = await patientClient(t, cluster, { timing: NO_TIMEOUT })
   const cache = client.cache(CHAOS_CACHE)

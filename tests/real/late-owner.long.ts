@@ -1,5 +1,5 @@
 /**
- * An owner stands still with operations in its socket. Another replica takes them, they are taken
+ * An owner stalls with operations in its socket. Another replica takes them, they are taken
  * back, and then the owner goes on and reads its copies: nothing comes back.
  */
 import test from 'ava'

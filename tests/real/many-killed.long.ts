@@ -119,7 +119,7 @@ test.serial('no group stays syncing after all peers expire at once (SPEC R20, R2
 
   const phases = (await statusAt(a)).held.map(({ phase }) => phase)
   t.deepEqual(phases, Array(defaultSettings.shards).fill('ready'))
-  // While it stood still they may have taken writes of any group, also of those it holds (R19).
+  // While it stalled they may have taken writes of any group, also of those it holds (R19).
   const all = new Set(phases.keys())
   t.deepEqual(await lossesAt([a]), [all, all])
   t.deepEqual(

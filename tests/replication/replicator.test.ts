@@ -217,7 +217,7 @@ test('the size of a heartbeat does not depend on the number of records', async t
   t.true(bytes - empty < 100, `${bytes - empty} bytes more`)
 })
 
-test('a flood of lost batches costs few questions', async t => {
+test('a flood of lost batches costs few requests', async t => {
   const { a, b, network, write, untilAlike } = await open(t)
   network.setFaults({ loss: 0.5 })
   await write(a, 200)

@@ -91,7 +91,7 @@ test('written and merged records are read back, with their digests', async t => 
   t.deepEqual(again.events, [])
 })
 
-test('the digest of a shard is computed in the piece that reads it (SPEC B6)', async t => {
+test('the digest of a shard is computed in the chunk that reads it (SPEC B6)', async t => {
   const disk = new MemoryDisk()
   const a = open(1, disk.open())
   for (const key of keys) a.put(key, 1)
@@ -107,7 +107,7 @@ test('the digest of a shard is computed in the piece that reads it (SPEC B6)', a
 })
 
 for (const [size, length, count, most] of [['large', 4000, 40, 9], ['tiny', 1, 400, 32]] as const) {
-  test(`a shard with many ${size} deltas is read back in pieces, and whole (SPEC B6)`, t => {
+  test(`a shard with many ${size} deltas is read back in chunks, and whole (SPEC B6)`, t => {
     const a = openShardSet(1, { shards: 1, groups: 1 })
     for (let i = 0; i < count; i++) {
       a.put(`k${i}`, { text: 'x'.repeat(length) })
@@ -128,7 +128,7 @@ for (const [size, length, count, most] of [['large', 4000, 40, 9], ['tiny', 1, 4
   })
 }
 
-test('the first shard is read, made and merged in three pieces, the next in one (SPEC B6)', t => {
+test('the first shard is read, made and merged in three chunks, the next in one (SPEC B6)', t => {
   const shape = { shards: 2, groups: 1 }
   const a = openShardSet(1, shape)
   for (const key of keys) a.put(key, { n: 1 })

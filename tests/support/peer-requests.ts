@@ -1,4 +1,4 @@
-/** Records the requests that the nodes of a cluster send to each other, and delays or loses them. */
+/** Records the requests that the nodes of a cluster send each other, and delays or loses them. */
 import { decodeCbor } from '../../engine/base/cbor.js'
 import { limits } from '../../engine/limits.js'
 import type { PeerOp, PeerRequest } from '../../replication/peers/peer-protocol.js'

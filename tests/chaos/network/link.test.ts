@@ -46,7 +46,7 @@ test('bytes keep their order over a slow link, and over one that was silent', as
   t.is(end.text, sent.join(''))
 })
 
-test('a link that is cut ends its connections, and refuses others until it is mended', async t => {
+test('a link that is cut ends its connections, and refuses others until it heals', async t => {
   const { link, open } = await echoed(t)
   const before = open()
   before.socket.write('x')

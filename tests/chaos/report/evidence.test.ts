@@ -27,7 +27,7 @@ test('the log of a run is kept, and its stores only after a mistake', async t =>
   }
 })
 
-test('the end of a trouble is no trouble', t => {
+test('the end of an alert is no alert', t => {
   const logged = (event: object): string => `${JSON.stringify({ level: 'warn', ...event })}\n`
   const good = logged({ connected: true, msg: 'connection' }) + logged({ msg: 'clock-agrees' })
   t.deepEqual(alertsIn(good), [])

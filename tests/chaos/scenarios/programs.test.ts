@@ -1,4 +1,4 @@
-/** The judge of a program that writes its records in turn looks at each of them. */
+/** The oracle of a program that writes its records in turn looks at each of them. */
 import test from 'ava'
 import { lostWrites } from '../../../verification/chaos/scenarios-nodes.js'
 

@@ -14,7 +14,7 @@ test('a cursor that every replica had goes neither back nor away (SPEC C8)', t =
   t.regex(after({}), /is gone$/)
 })
 
-test('a commit on its way, and a shard that began anew, are no mistakes', t => {
+test('a commit on its way, and a shard that started over, are no mistakes', t => {
   t.is(after({ g: [1, 4] }, { g: [1, 5] }), '')
   t.is(after({ g: [2, 0] }), '')
 })

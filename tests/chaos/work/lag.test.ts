@@ -36,13 +36,13 @@ test('time under a fault does not count, and what was due before it stays due (R
   t.is(lag.due('r', 60_000 + LAG_MS, false)?.state, 1)
 })
 
-test('holders that need more than a heartbeat to confirm a write are not in contact (R27)', t => {
+test('replicas that need more than a heartbeat to confirm a write are not in contact (R27)', t => {
   const lag = lagOf(false, 100)
   confirm(lag, 0, 60_000, CONFIRMED_EVERY_MS + 1)
   t.is(lag.due('r', 60_000, false), undefined)
 })
 
-test('a write that all holders confirmed is due under any fault but a cut (R27)', t => {
+test('a write that all replicas confirmed is due under any fault but a cut (R27)', t => {
   const lag = lagOf(true, 100, 5000)
   lag.step('harm', 0)
   t.is(lag.due('r', 100 + LAG_MS, false)?.state, 0)

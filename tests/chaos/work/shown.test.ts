@@ -47,7 +47,7 @@ test('a line within which a consumer was killed is none', async t => {
   t.deepEqual(shown.wrong(new Map()), [])
 })
 
-test('a copy of a shard begins anew with a reset', async t => {
+test('a copy of a shard starts over with a reset', async t => {
   const file = await fileOf(t, [show('a', 1, { n: 1 }, 1), show('b', 1, { n: 1 }, 2),
     line('reset 1')])
   const shown = new DeliveryLog(file)
@@ -81,7 +81,7 @@ test('where a consumer was killed in its commit, the group may have committed or
   t.deepEqual(shown.wrong(states({ a: { n: 3 } })), ['a'])
 })
 
-test('a shard that began anew is as before where no commit covers that', async t => {
+test('a shard that started over is as before where no commit covers that', async t => {
   const begun = [show('a', 1, { n: 1 }), show('b', 1, { n: 1 }), line('commit'), line('reset 1'),
     show('a', 2, { n: 2 })]
   const after = async (...then: readonly string[]): Promise<(records: object) => string[]> => {
@@ -97,7 +97,7 @@ test('a shard that began anew is as before where no commit covers that', async t
   t.deepEqual(unsure({ a: { n: 2 }, b: { n: 2 } }), ['b'])
 })
 
-test('an older version than was committed is a mistake, unless the shard began anew', async t => {
+test('an older version than was committed is a mistake, unless the shard started over', async t => {
   const committed = [line('begin a'), show('a', 5, { n: 1 }), line('commit'),
     show('a', 7, { n: 2 })]
   const problems = async (...then: readonly string[]): Promise<number> => {

@@ -1,4 +1,4 @@
-/** The judge of the chaos suite finds each kind of mistake, and excuses none that it should not. */
+/** The oracle of the chaos suite finds each kind of mistake, and excuses none wrongly. */
 import test from 'ava'
 import type { Fields } from '../../../engine/base/values.js'
 import { LoadOracle } from '../../../verification/chaos/oracle.js'
@@ -47,7 +47,7 @@ test('a record that every reader has to find is a mistake where it is not there'
   t.deepEqual(judge(truth, {}), ['k is gone'])
 })
 
-test('a fault is told of, mended and over at times of its own', t => {
+test('a fault is reported, repaired and over at times of its own', t => {
   const truth = new LoadOracle()
   truth.begins('node-killed')
   truth.note('kill a')

@@ -84,7 +84,7 @@ test('no drain ends with 0 that has filled a drained node again (SPEC R45)', asy
   t.regex(stderr, new RegExp(`${winner} is drained but must keep placement groups of default`))
 })
 
-test('a drain that stands still reports what the new owners wait for (SPEC R45)', async t => {
+test('a drain that stalls reports what the new owners wait for (SPEC R45)', async t => {
   const { where, run, node } = await clusterOf(t, '32')
   const start = async (name: string) =>
     await node(name, '--expect-nodes', '3', '--data', temporaryFolder(t))

@@ -183,7 +183,7 @@ test('a delete that does not tell its key is refused, unless keys may be null', 
   t.deepEqual(await eventsOf({ ...table, nullableKey: true }, event), [])
 })
 
-test('the rows of one event of MySQL have an order, and a large row goes in pieces', async t => {
+test('the rows of one event of MySQL have an order, and a large row goes in chunks', async t => {
   const event = { op: 'c', after: { id: 1, a: 'x'.repeat(40_000), b: 1 } }
   const events = await eventsOf({ key: 'id', fields: ['a', 'b'] }, event, {
     file: 'log.0',

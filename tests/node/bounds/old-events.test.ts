@@ -58,7 +58,7 @@ test('ifForgotten is checked by every call that takes it', async t => {
   t.throws(() => cache.update('k', () => ({ a: 1 }), wrong), error)
 })
 
-test('a replica that lacks the floor takes no old event (SPEC E28)', async t => {
+test('a replica that lacks the GC horizon takes no old event (SPEC E28)', async t => {
   const cluster = await startCluster(t, ['a'], {
     shards: 1,
     groups: 1,

@@ -65,7 +65,7 @@ test('purged deletes leave memory, and hold after a kill', async t => {
   await assertExact()
 })
 
-test('a new replica fetches them in pieces', async t => {
+test('a new replica fetches them in chunks', async t => {
   const { cluster, assertExact } = await withDeletes(t, ['a'], { replicas: 1 })
   await cluster.start('b')
   await cluster.untilSettled()

@@ -191,7 +191,7 @@ test('expiry reaches a consumer in two seconds, even if an owner is dead (SPEC C
   await cluster.untilSettled()
 })
 
-test('very many fields that expire at once are all written down, in pieces (SPEC C10)', async t => {
+test('very many fields that expire at once are all written down, in chunks (SPEC C10)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1, shards: 4, groups: 2 })
   const cache = cluster.cache('a')
   const records = 5000

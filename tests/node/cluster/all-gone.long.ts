@@ -105,7 +105,7 @@ test('a node that handed over and left is waited for by nobody (SPEC R22, R23)',
   t.is((await cluster.scan(cluster.cache('a'))).size, RECORDS)
 })
 
-test('a new node does not begin anew without the nodes it expects (SPEC R22)', async t => {
+test('a new node does not start over without the nodes it expects (SPEC R22)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, expectNodes: 2 })
   await fill(cluster, 'a')
   cluster.kill('a')
@@ -186,7 +186,7 @@ test('a roster is written down before a node has closed (SPEC R22)', async t => 
   t.like(await time.wait(cluster.cache('a').get('k')), { n: 1 })
 })
 
-test('a holder that took writes before it was ready is waited for (SPEC R22)', async t => {
+test('a replica that took writes before it was ready is waited for (SPEC R22)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, expect: ['write-failed'] })
   const { time } = cluster
   await fill(cluster, 'a')

@@ -110,7 +110,7 @@ test('a cache that is added begins with expectNodes nodes, one by one (SPEC R22,
   t.is((await cluster.scan(cluster.cache('a'))).size, 3)
 })
 
-test('a new node does not begin a cache anew that others have on disk (SPEC R22)', async t => {
+test('a new node does not recreate a cache that others have on disk (SPEC R22)', async t => {
   const directory = mkdtempSync(join(tmpdir(), 'millpond-caches-'))
   t.teardown(() => rmSync(directory, { recursive: true, force: true }))
   const cluster = new Cluster(t, { inMemory: true })

@@ -119,7 +119,7 @@ test('a client and its consumer go on with a cache that was removed and put back
   await time.wait(consumer.ended)
 })
 
-test('a scan at a node fails when the cache begins anew there meanwhile (SPEC C9)', async t => {
+test('a scan at a node fails when the cache starts over there meanwhile (SPEC C9)', async t => {
   const cluster = new Cluster(t)
   const { time } = cluster
   await cluster.startNode('a', BOTH)
@@ -134,7 +134,7 @@ test('a scan at a node fails when the cache begins anew there meanwhile (SPEC C9
   await t.throwsAsync(time.wait(records.next()), { code: 'UNAVAILABLE' })
 })
 
-test('a client hears that a cache has begun anew with other settings', async t => {
+test('a client hears that a cache has started over with other settings', async t => {
   const cluster = new Cluster(t)
   await cluster.startNode('a', BOTH)
   const cache = await cluster.client('far')

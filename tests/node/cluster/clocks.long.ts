@@ -244,7 +244,7 @@ test('a node that is back first, a day ahead, ends no record for good (SPEC T3)'
   t.deepEqual(await readAll(cluster, cluster.cache('a')), KEYS.map((_, n) => n))
 })
 
-test('a put may lose to a clock that was ahead until a holder is proven (SPEC T2)', async t => {
+test('a put may lose to a clock that was ahead until a replica is in sync (SPEC T2)', async t => {
   const cluster = new Cluster(t, { expect: ['clock-ahead'] })
   await cluster.start('a', 'b')
   await cluster.untilSettled()
@@ -284,7 +284,7 @@ test('a node that stays alone writes down what has expired in the end (SPEC T3)'
   t.like((await next).value, { changes: [{ key: 'k', deleted: true }] })
 })
 
-test('a busy node a day ahead that stood still at its start ends no record (SPEC T3)', async t => {
+test('a busy node a day ahead that stalled at its start ends no record (SPEC T3)', async t => {
   const cluster = await startCluster(t, ['a', 'b'])
   const { network, time } = cluster
   const connect = network.connect.bind(network)

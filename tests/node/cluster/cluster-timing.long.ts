@@ -115,7 +115,7 @@ test('a node that joins a slower cluster listens as long as its heartbeats are a
   t.true(tookMs >= 5600 && tookMs < 7000, `${tookMs} ms`)
 })
 
-test('a client looks for lost hints as rarely as slow nodes beat (SPEC R13)', async t => {
+test('a client looks for lost hints as rarely as slow heartbeats come (SPEC R13)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { timing: SLOW })
   const cache = await cluster.client('c', { timing: {} })
   const asked: string[] = []

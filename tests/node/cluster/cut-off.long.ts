@@ -149,7 +149,7 @@ test('a node that is cut off answers nothing of what it never held (SPEC R20)', 
   for (const key of atA) t.false(await time.wait(b.hasElement(key, 'tags', 'x')))
 })
 
-test('a node that starts while the only holder is silent waits for it (SPEC R20)', async t => {
+test('a node that starts while the only replica is silent waits for it (SPEC R20)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1, expect: ['write-failed'] })
   const { time } = cluster
   await time.wait(cluster.cache('a').put('k', { n: 1 }))
@@ -165,7 +165,7 @@ test('a node that starts while the only holder is silent waits for it (SPEC R20)
 })
 
 // Metrics would alarm whoever watches them with each restart of a node or of a NATS server.
-test('nodes and networks that come and go are no failure of repair or upkeep', async t => {
+test('nodes and networks that come and go are no failure of repair or maintenance', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], {
     replicas: 3,
     timing: { collectIntervalMs: 100, tombstoneMinAgeMs: 0 }

@@ -37,7 +37,7 @@ async function takenTwice (cluster: Cluster, operate: Call, takeBack: Call): Pro
   return client
 }
 
-test('an element that was added at two holders and removed at one does not come back', async t => {
+test('an element that was added at two replicas and removed at one does not come back', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { timing: { failureTimeoutMs: 60_000 } })
   const client = await takenTwice(
     cluster,

@@ -13,7 +13,7 @@ const phases = (cluster: Cluster, name: string): string =>
   [...new Set(cluster.node(name).status().caches[CACHE]?.held.map(({ phase }) => phase))].join()
 
 // The first heartbeat of a replica from the other side still said that it was ready.
-test('a holder from the other side is asked once it has heard this one (SPEC R19)', async t => {
+test('a replica from the other side is asked once it has heard this one (SPEC R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, seed: 5, shards: 8, groups: 4 })
   const { time, network } = cluster
   const far = await cluster.client('far')
@@ -61,7 +61,7 @@ test('a node asks one from the other side once that has heard it (SPEC R19)', as
   }
 })
 
-test('a holder that took writes without the proven one is not passed over (SPEC R19)', async t => {
+test('a replica that took writes without the in-sync one is not skipped (SPEC R19)', async t => {
   const options = { replicas: 1, seed: 5, shards: 8, groups: 4, expect: ['write-failed'] } as const
   const cluster = await startCluster(t, ['a', 'b'], options)
   const { time, network } = cluster
@@ -83,8 +83,8 @@ test('a holder that took writes without the proven one is not passed over (SPEC 
   }
 })
 
-// Its new life had published nothing, so the proven replica saw no reason to wait for it.
-test('a holder that took writes in a cut and was restarted is waited for (SPEC R19)', async t => {
+// Its new incarnation had published nothing, so the in-sync replica saw no reason to wait for it.
+test('a replica that took writes in a cut and was restarted is waited for (SPEC R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, seed: 5, shards: 8, groups: 4 })
   const { time, network } = cluster
   const near = await cluster.client('near')
@@ -104,7 +104,7 @@ test('a holder that took writes in a cut and was restarted is waited for (SPEC R
   t.is(found.filter(has => !has).length, 0, 'not found, and is there')
 })
 
-test('a holder that was killed beside this one, and is back, stops no read (SPEC R19)', async t => {
+test('a replica that was killed beside this one and is back stops no read (SPEC R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
   const { time } = cluster
   const a = cluster.cache('a')

@@ -1,4 +1,4 @@
-/** A process that stood still was replaced under its name, and goes on. */
+/** A process that stalled was replaced under its name, and goes on. */
 import test from 'ava'
 import { startCluster, type Cluster } from '../../support/cluster.js'
 

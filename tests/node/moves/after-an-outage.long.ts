@@ -52,7 +52,7 @@ for (const [how, replicas] of [['stopped', 2], ['killed', 2], ['killed', 1]] as 
 
 // Heartbeats of before had waited in its socket. So b looked as if it had been heard just now.
 for (const what of ['process', 'link'] as const) {
-  test(`old heartbeats hide no outage where a ${what} stood still (SPEC R19)`, async t => {
+  test(`old heartbeats hide no outage where a ${what} stalled (SPEC R19)`, async t => {
     const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, replicas: 2 })
     const { time, network, transports } = cluster
     const far = await cluster.client('far')

@@ -18,7 +18,7 @@ test('the time in which a node heard nothing is no absence of a store (SPEC R22)
   await time.advance(5000)
   cluster.kill('a')
   await time.advance(5000)
-  // Its link stands still, and its connection does not know: not even its own heartbeats arrive.
+  // Its link stalls, and its connection does not know: not even its own heartbeats arrive.
   const link = cluster.transports.get('b') as Transport
   const publish = link.publish.bind(link)
   link.publish = () => true

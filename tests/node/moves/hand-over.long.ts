@@ -265,7 +265,7 @@ test('writes during a hand-over all arrive, wherever they enter', async t => {
   t.deepEqual(written.map((_, i) => `k${i}`).filter(key => !records.has(key)), [])
 })
 
-test('records that are deleted and counted anew during joins keep counts (SPEC R20)', async t => {
+test('records that are deleted and counted again during joins keep counts (SPEC R20)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, faults: { delayMs: [1, 30] } })
   const client = await cluster.client('writer')
   await fill(cluster, client)

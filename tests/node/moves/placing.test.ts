@@ -51,7 +51,7 @@ test('another weight moves placement groups to that node, and back (SPEC R44)', 
   t.is(cluster.eventsOf('place-changed').length, 2)
 })
 
-test('another zone spreads the replicas anew, and is read in (SPEC R44)', async t => {
+test('another zone spreads the replicas again, and is read in (SPEC R44)', async t => {
   const { place, groupsAt, cluster } = await running(t, ['a1', 'a2', 'a3'])
   await place('a3', { zone: 'b' })
   t.is(groupsAt('a3'), GROUPS)

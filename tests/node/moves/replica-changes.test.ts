@@ -119,7 +119,7 @@ test('a change that cannot be is refused, and changes nothing (SPEC R46)', async
   t.deepEqual(cluster.eventsOf('replicas-changed'), [])
 })
 
-test('a node whose store was full keeps the change once there is room (SPEC R46)', async t => {
+test('a node whose store was full keeps the change once there is space (SPEC R46)', async t => {
   const { cluster, untilAt } = await running(t)
   let isFull = true
   cluster.onStore = store => {

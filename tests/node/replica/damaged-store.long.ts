@@ -189,7 +189,7 @@ test('a store that had everything in its removed log does not pass for a new one
   await assertRefuses(t, await open('b'))
 })
 
-test('a node begins anew once its database is removed, whatever lies beside it', async t => {
+test('a node starts over once its database is removed, whatever lies beside it', async t => {
   const { open, fill, pathOf } = clusterOf(t, 1)
   await fill('a')
   rmSync(pathOf('a'))

@@ -37,7 +37,7 @@ function hang (t: ExecutionContext, thread: StoreThread): string {
   return pipe
 }
 
-test.serial('a node whose disk hangs stands still, and then ends its commit (SPEC S8)', async t => {
+test.serial('a node stalls while its disk hangs, and then ends its commit (SPEC S8)', async t => {
   const dataDir = temporaryFolder(t)
   const thread = new StoreThread(startWorker, { ...intervals, storeStallMs: intervals.storeSlowMs })
   const store = new ThreadedStore(thread, { path: join(dataDir, 'c.sqlite'), limits })

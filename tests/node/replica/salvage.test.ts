@@ -87,7 +87,7 @@ test('the only replica loses one block, and keeps later writes (SPEC S11)', asyn
   t.is(await again.cache('c').get('k999'), undefined)
 })
 
-test('the blocks of a parent are salvaged into its heirs (SPEC R62)', async t => {
+test('the blocks of a parent are salvaged into its children (SPEC R62)', async t => {
   const { open, damage, accept, network } = await filled(t, 'a')
   damage('a')
   const node = await open('a')

@@ -104,7 +104,7 @@ test('the watermark of a Source moves on behind a split and a merge (SPEC P3)', 
   }
 })
 
-test('an heir without a record holds the watermark back as its parents did (SPEC P3)', t => {
+test('a child shard without a record holds the watermark back as its parents did (SPEC P3)', t => {
   const watermark = new Watermark(100, 0)
   watermark.note(0, 10, 0)
   watermark.follow(new Topology({ shards: 2, groups: 1, history: 's' }))
@@ -114,7 +114,7 @@ test('an heir without a record holds the watermark back as its parents did (SPEC
   t.deepEqual(watermark.at(110, true), { watermarkMs: 10, isIdle: false })
 })
 
-test('consumer groups are listed by the heirs before the sweep comes (SPEC R64)', async t => {
+test('consumer groups are listed by the children before the sweep comes (SPEC R64)', async t => {
   const { cluster, cache } = await splitCluster(t)
   for (const group of ['kept', 'gone']) await cluster.time.wait(cache.resetGroup(group, 'latest'))
   await cluster.time.advance(1000)

@@ -115,7 +115,7 @@ test('a node does not answer a peer about shards of other splits (SPEC R65)', as
   await t.notThrowsAsync(ask('s'))
 })
 
-test('a split is refused where the budget has no room for the heirs (SPEC R61)', async t => {
+test('a split is refused where the budget has no capacity for the children (SPEC R61)', async t => {
   const { cluster, client } = await splitCluster(
     t,
     ['a'],
@@ -176,7 +176,7 @@ test('the cursors of a node that closed within a split can be looked at (SPEC R6
   t.deepEqual((await consuming(cluster, cache, { group: 'g' }).end()).keys, [])
 })
 
-test('a reader of an heir waits for a large parent, which takes steps (SPEC R61)', async t => {
+test('a reader of a child waits for a large parent, which takes steps (SPEC R61)', async t => {
   const { cluster, cache } = await splitCluster(
     t,
     ['a'],

@@ -22,7 +22,7 @@ for (
     ['an overloaded', 500, [splitPauseMs, MAX_SPLIT_YIELD_MS]]
   ] as const
 ) {
-  test(`on ${loop} event loop a split rests ${rests.join(' + ')} ms a step (SPEC R61)`, async t => {
+  test(`on ${loop} event loop a split pauses ${rests.join(' + ')} ms (SPEC R61)`, async t => {
     const { cluster, cache } = await splitCluster(t, ['a'], { replicas: 1 })
     await cluster.time.wait(cache.putMany(KEYS.map(key => [key, { n: 1 }] as const)))
     const replica = cluster.insides.get('a')?.replicas.get(CACHE)
@@ -87,7 +87,7 @@ async function behindAPeer (t: ExecutionContext, how: 'split' | 'merge') {
 }
 
 for (const how of ['split', 'merge'] as const) {
-  test(`in a ${how}, a large heir is made in steps for a live delta too (SPEC R61)`, async t => {
+  test(`in a ${how}, a large child is made in steps for a live delta too (SPEC R61)`, async t => {
     const { behind, write } = await behindAPeer(t, how)
     const step = behind.materializer.step.bind(behind.materializer)
     const stepsBefore: number[] = []
@@ -99,12 +99,12 @@ for (const how of ['split', 'merge'] as const) {
   })
 }
 
-test('no delta overtakes those that wait for an heir, once it is made (SPEC R61)', async t => {
+test('no delta overtakes those that wait for a child, once it is made (SPEC R61)', async t => {
   const { behind, write } = await behindAPeer(t, 'split')
   await write(delta => delta === 1 ? behind.materializer.now(0) : undefined)
 })
 
-test('a delta does not wait for long for an heir whose steps have no turn (SPEC R27)', async t => {
+test('a delta does not wait long for a child whose steps have no turn (SPEC R27)', async t => {
   const { behind, write } = await behindAPeer(t, 'split')
   const { ports, ports: { clock, timers } } = (behind.cold ?? t.fail()).context
   Object.assign(timeSlicerOf(ports), {

@@ -19,7 +19,7 @@ test('a consumer that runs through a split is given each change once (SPEC R67)'
   t.deepEqual([seen.keys.toSorted(), seen.resets], [ALL, 0])
 })
 
-test('members keep their slices through a split, and share the heirs (SPEC R67)', async t => {
+test('members keep their slices through a split, and share the children (SPEC R67)', async t => {
   const { cluster, cache, putAll, split } = await splitCluster(t)
   const members = ['x', 'y'].map(name =>
     consuming(cluster, cache, { group: 'g', member: { name } })
@@ -110,7 +110,7 @@ test('an import that runs through a split stores every record (SPEC R66)', async
 })
 
 for (const how of ['split', 'merge'] as const) {
-  test(`a holder that is new during a ${how} has the committed cursors (SPEC R64)`, async t => {
+  test(`a replica that is new during a ${how} has the committed cursors (SPEC R64)`, async t => {
     const slowSweep = limitsWith({ maxItemsPerStep: 1 })
     const options = { shards: 64, groups: 4, replicas: 1, limits: slowSweep }
     const cluster = new Cluster(t, options)

@@ -33,11 +33,11 @@ test('a new node fetches from its host before its zone (SPEC R41)', async t => {
   t.deepEqual(await joining(t, ['a1', 'c1', 'c2'], 4, 'c2x'), { from: ['c2'], isOnce: true })
 })
 
-test('equally near holders share what a new node fetches (SPEC R41)', async t => {
+test('equally near replicas share what a new node fetches (SPEC R41)', async t => {
   t.deepEqual(await joining(t, ['a1', 'c1', 'c2'], 4, 'c3'), { from: ['c1', 'c2'], isOnce: true })
 })
 
-test('a new node does not wait for a near holder that has died (SPEC R41)', async t => {
+test('a new node does not wait for a near replica that has died (SPEC R41)', async t => {
   const cluster = await startZones(t, ['a1', 'c1'], { ...SHAPE, replicas: 3 })
   await cluster.write(cluster.cache('a1'), KEYS)
   cluster.network.partition('c2', 'c1', 'one-way') // c1 is heard, and answers nothing
@@ -64,7 +64,7 @@ async function missing (t: ExecutionContext, names: string[], batches: number) {
 
 const MANY = MAX_BATCHES_TO_REPEAT * 2
 
-test('a long gap is mended from a near holder, and crosses no zone (SPEC R41)', async t => {
+test('a long gap is repaired from a near replica, and crosses no zone (SPEC R41)', async t => {
   const { cluster, keys } = await missing(t, ['a1', 'b1', 'c1', 'c2'], MANY)
   cluster.network.heal()
   await cluster.untilSettled()
@@ -73,7 +73,7 @@ test('a long gap is mended from a near holder, and crosses no zone (SPEC R41)', 
   t.is(cluster.node('c2').status().caches['prices']?.lag, 0, 'the gap is closed')
 })
 
-test('a short gap is mended by its author, in one trip (SPEC R41)', async t => {
+test('a short gap is repaired by its author, in one round trip (SPEC R41)', async t => {
   const { cluster } = await missing(t, ['a1', 'b1', 'c1', 'c2'], 3)
   cluster.network.heal()
   await cluster.write(cluster.cache('a1'), ['shows the gap'])
@@ -81,14 +81,14 @@ test('a short gap is mended by its author, in one trip (SPEC R41)', async t => {
   t.deepEqual(cluster.fetches.map(({ from, op }) => [from, op]), [['a1', 'resend']])
 })
 
-test('what only digests show comes once, from the nearest holder (SPEC R41)', async t => {
+test('what only digests show comes once, from the nearest replica (SPEC R41)', async t => {
   const { cluster, keys } = await missing(t, ['a1', 'b1', 'b2', 'c1', 'c2'], MANY)
   cluster.kill('a1')
   await cluster.untilSettled()
   t.deepEqual(sentTo(cluster, 'c2', keys), { from: ['c1'], isOnce: true })
 })
 
-test('of equally far holders one sends what digests show (SPEC R41)', async t => {
+test('of equally far replicas one sends what digests show (SPEC R41)', async t => {
   const { cluster, keys } = await missing(t, ['a1', 'b1', 'b2', 'd1', 'c2'], MANY)
   cluster.network.setFaults({ delayMs: [300, 300] }) // each is heard while the first is asked
   cluster.kill('a1')
@@ -98,7 +98,7 @@ test('of equally far holders one sends what digests show (SPEC R41)', async t =>
   t.deepEqual([from.length, isOnce], [1, true])
 })
 
-test('a far holder sends what the near one lacks as well (SPEC R41)', async t => {
+test('a far replica sends what the near one lacks as well (SPEC R41)', async t => {
   const cluster = await startZones(t, ['a1', 'c1', 'c2'], { ...SHAPE, groups: 1, replicas: 3 })
   cluster.network.partition('a1', ['c1', 'c2'], 'one-way')
   for (const key of keysOf(MANY)) await cluster.write(cluster.cache('a1'), [key])

@@ -50,7 +50,7 @@ test('a node reads in its zone what it does not hold (SPEC R41)', async t => {
   t.deepEqual(await readers(cluster, 'c1', cluster.cache('c1')), ['c2'])
 })
 
-test('a near holder is not asked while its heartbeat is late (SPEC R41)', async t => {
+test('a near replica is not asked while its heartbeat is late (SPEC R41)', async t => {
   const cluster = await filled(t, ['a1', 'b1', 'c1'])
   const client = await cluster.connect('client', { zone: 'c' })
   await cluster.time.advance(1000)
@@ -63,7 +63,7 @@ test('a near holder is not asked while its heartbeat is late (SPEC R41)', async 
   t.deepEqual(await readers(cluster, 'client', client.cache(CACHE)), ['c1'])
 })
 
-test('a near holder that is not proven is not asked (SPEC R41)', async t => {
+test('a near replica that is not in sync is not asked (SPEC R41)', async t => {
   const cluster = await filled(t, ['a1', 'b1'])
   const client = await cluster.connect('client', { zone: 'c' })
   cluster.network.partition('c1', ['a1', 'b1'], 'one-way')

@@ -74,7 +74,7 @@ test('where the other does not come, it fetches the share of both (SPEC R41)', a
   t.is(cluster.node('c1').status().caches[CACHE]?.records, ALL.length)
 })
 
-test('a group that was passed over is not proven because its owners die (SPEC R41)', async t => {
+test('a group that was passed over is not in sync because its owners die (SPEC R41)', async t => {
   const { cluster, comeBack } = await lose(t, SIX, 3, 'cut off')
   await comeBack()
   const { held } = cluster.insides.get('c1')?.replicas.get(CACHE)?.replicator ?? {}

@@ -62,7 +62,7 @@ function committing (
   }
 }
 
-test('a commit goes in pieces that a node joins in one turn each (SPEC B1, B6)', async t => {
+test('a commit goes in chunks that a node joins in one turn each (SPEC B1, B6)', async t => {
   const { commits, asked, anywhere } = committing([['a'], ['a']])
   await commits.write(CURSORS, CALL)
   t.deepEqual(asked, [['a', [0, 1, 2]], ['a', [3, 4, 5]], ['a', [6, 7]]])

@@ -285,7 +285,7 @@ test('a consumer says which shards it reads again for dropped tombstones (SPEC C
   }])
 })
 
-test('errors that trying again mends are kept for the status (SPEC C13)', async t => {
+test('errors that a retry can fix are kept for the status (SPEC C13)', async t => {
   const { reader, scope, wait } = reading([new UnavailableError('not here'), whole()])
   t.is(scope.report.status().lastError, null)
   await reader.read(10)
@@ -340,7 +340,7 @@ test('a commit that does not count is reported, and the next one does (SPEC C3, 
   t.is(decodeCursor(next as Uint8Array, 1, limits).generation, 3)
 })
 
-test('patience is time in which replicas were asked (SPEC C12)', async t => {
+test('the timeout counts the time in which replicas were asked (SPEC C12)', async t => {
   const behind = whole({ behind: true, cursor: null })
   const { reader, wait, events } = reading(shards =>
     behind.filter(({ shard }) => shards.includes(shard))

@@ -1,4 +1,4 @@
-/** A coordinator that hears beats late, as after its process stood still. */
+/** A coordinator that receives heartbeats late, as after its process stalled. */
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
@@ -40,7 +40,7 @@ function served (firstSinceMs = 0) {
   return { time, groups, beat }
 }
 
-test('a beat that comes late gives a dead member no seat (SPEC C24)', t => {
+test('a heartbeat that comes late gives a dead member no seat (SPEC C24)', t => {
   const { time, groups, beat } = served()
   time.nowMs = 10_000
   beat('dead', {}, 1000)
@@ -49,7 +49,7 @@ test('a beat that comes late gives a dead member no seat (SPEC C24)', t => {
   t.deepEqual(groups.members('g').map(({ name }) => name), ['living'])
 })
 
-test('a beat that comes late does not end the later process of a name (SPEC C24)', t => {
+test('a heartbeat that comes late does not end the later process of a name (SPEC C24)', t => {
   const { time, beat } = served()
   time.nowMs = 2500
   const later = () => beat('later', { name: 'x', ageMs: 1500 }).state
@@ -69,7 +69,7 @@ test('a node that coordinates again hands out nothing of its last turn (SPEC C24
   t.deepEqual(beat('m', { holds, members: 2 }).slices, holds)
 })
 
-test('a beat with a pace that cannot be keeps no seat for good', t => {
+test('a heartbeat with a pace that cannot be keeps no seat for good', t => {
   const { time, groups, beat } = served()
   beat('odd', { failureTimeoutMs: Infinity })
   time.nowMs = 86_400_000
@@ -115,7 +115,7 @@ test('a beginning is kept for 30 s after it was last told, or until forgotten (S
   t.is(tell(60_300), 60_300)
 })
 
-test('a beat may refer to the claims of an earlier one, if the node has these', t => {
+test('a heartbeat may refer to the claims of an earlier one, if the node has these', t => {
   const { beat } = served(-Infinity)
   const { slices: holds } = beat('m')
   beat('m', { holds })

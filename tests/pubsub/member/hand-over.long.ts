@@ -6,7 +6,7 @@ import type { Cache } from '../../../node/cache/cache.js'
 import { CACHE } from '../../support/cluster.js'
 import { Members } from './members.js'
 
-/** With the beat that reports the move, it stays below the failure timeout. */
+/** With the heartbeat that reports the move, it stays below the failure timeout. */
 const SLOW_MS = 2000
 
 type Begin = (group: Members, cache: Cache, take: (change: Change) => void) => () => unknown

@@ -19,7 +19,7 @@ test('a key that is tried again when its shard moves is not lost (SPEC C25, C29)
   t.deepEqual([...done].sort(), keys)
 })
 
-test('a key that rests while its shard is lost and gained is handled (SPEC C29)', async t => {
+test('a key that backs off while its shard is lost and gained is handled (SPEC C29)', async t => {
   const group = await Members.start(t)
   const keys = await group.write('k', 20)
   const done: string[] = []

@@ -13,7 +13,7 @@ import { scriptOf } from '../../support/script.js'
 import { outlookOf } from './patient.js'
 import type { ProgramCalls, ProgramOrders } from './program-process.js'
 
-// A process that stands still does not notice that its test has ended.
+// A process that stalls does not notice that its test has ended.
 const started: ChildProcess[] = []
 process.on('exit', () => {
   for (const child of started) child.kill('SIGKILL')

@@ -45,7 +45,7 @@ test('a late answer of the network vouches for no heartbeat that is unread (R19)
         })
     },
     ports: {
-      // Each turn takes 100 ms, so that the patience ends while work waits.
+      // Each turn takes 100 ms, so that the timeout ends while work waits.
       timers: { ...timers, after: (delayMs, call) => timers.after(Math.max(100, delayMs), call) },
       clock: { ...clock, monotonicMs: () => clock.monotonicMs() + spentMs }
     },
@@ -72,7 +72,7 @@ test('a late answer of the network vouches for no heartbeat that is unread (R19)
   t.deepEqual(await told, { hasAnswered: false, isRead: false })
 })
 
-test('a process that stands still while it waits for the network asks anew (R15)', async t => {
+test('a process that stalls while it waits for the network asks again (R15)', async t => {
   for (const stops of [1, Infinity]) {
     const time = new VirtualTime(1)
     const { clock, timers } = time.ports('a')

@@ -235,7 +235,7 @@ test('a node that was started again under its name replaces its former incarnati
   t.is(a.membership.members.get('b')?.incarnation, 3)
 })
 
-// Messages may be delayed and doubled. A life that ended never comes back, whatever still arrives
+// Messages may be late or doubled. An ended incarnation never comes back, whatever still arrives
 // of it.
 test('a heartbeat after the goodbye of its incarnation does not revive it', async t => {
   const { time, network, open, take } = world()

@@ -76,7 +76,7 @@ test('of nodes that begin at once none takes itself for the only one (SPEC R20)'
   }
 })
 
-test('a connection that is lost between two questions answers neither (SPEC R20)', async t => {
+test('a connection that is lost between two probes answers neither (SPEC R20)', async t => {
   const { time, network, join } = inProcess()
   const a = join('a', 7, false)
   const asked = isAlone(a, [])

@@ -38,7 +38,7 @@ test('replicas are asked in the order of what they are sure to have (SPEC R18)',
   }
 })
 
-test('a cluster that began anew with other shards holds nothing for an old reader', t => {
+test('a cluster that started over with other shards holds nothing for an old reader', t => {
   const holding = (shards: number): Member =>
     ({
       id: `n${shards}`,

@@ -77,7 +77,7 @@ test('a request that was not taken fails at once, though it has reminders', asyn
   t.true(time.ports('a').clock.monotonicMs() < 1000)
 })
 
-test('a patient request waits for as long as parts of its answer come', async t => {
+test('a request extends its timeout for as long as parts of its answer come', async t => {
   const { a, network, time } = pair(t)
   const slow = network.connect('slow')
   const { timers } = time.ports('slow')

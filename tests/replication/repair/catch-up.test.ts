@@ -53,7 +53,7 @@ test('batches that are missing are fetched from each replica before a group is w
   t.deepEqual([await whole(), asked], [[1, 2], ['a 1', 'b 1,2']])
 })
 
-test('a group waits for a replica that does not answer while it is patient', async t => {
+test('a group waits for a replica that does not answer until its wait is over', async t => {
   const { missing, silent, failed, asked, whole } = replicas()
   missing.set('a 1', SOME)
   silent.add('a')

@@ -194,7 +194,7 @@ async function fetchAll (answer: object, blocks: object | null = null) {
   return { heard, failed, error }
 }
 
-test('a group that the peer gives up, or has no proof of, is not fetched (SPEC R18)', async t => {
+test('a group that the peer gives up, or is not in sync in, is not fetched (SPEC R18)', async t => {
   const { heard, failed, error } = await fetchAll({ gone: [0, 1], unproven: [0, 1, 2] })
   t.deepEqual(heard, [[2, false], [3, true]])
   t.deepEqual(failed, [0, 1])

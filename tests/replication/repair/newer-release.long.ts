@@ -113,7 +113,7 @@ test('a shard that cannot be read is reported once a minute, whatever is written
   t.is(older.replicator.shards.blockedBy(BLOCKED)?.field, 'price')
 })
 
-test('repair rests: a shard that cannot be read is not fetched with every heartbeat', async t => {
+test('repair backs off: an unreadable shard is not fetched with every heartbeat', async t => {
   const { time, write, asked, older } = await open(t)
   write()
   await time.advance(5000)
@@ -128,7 +128,7 @@ test('repair rests: a shard that cannot be read is not fetched with every heartb
   t.deepEqual(older.events.filter(({ type }) => type === 'repair-failed'), [])
 })
 
-test('repair rests on both sides while nothing is written (SPEC R5)', async t => {
+test('repair backs off on both sides while nothing is written (SPEC R5)', async t => {
   const { time, write, askedInAll } = await open(t)
   write()
   await time.advance(30_000)

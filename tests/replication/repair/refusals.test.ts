@@ -1,5 +1,5 @@
 /**
- * A replica that refuses what its peer has of one shard, again and again: repair rests instead of
+ * A replica that refuses what its peer has of one shard every time: repair backs off instead of
  * fetching the same difference with every heartbeat, and everything else goes on (SPEC R14).
  */
 import test, { type ExecutionContext } from 'ava'
@@ -63,7 +63,7 @@ const CASES: ReadonlyArray<readonly [title: string, key: string | undefined]> = 
   ['the shard itself is written to', KEY]
 ]
 for (const [title, key] of CASES) {
-  test(`repair rests where a refusal lasts, while ${title} (SPEC R14)`, async t => {
+  test(`repair backs off where a refusal lasts, while ${title} (SPEC R14)`, async t => {
     const { time, writer, refuser, refusals, asked, told } = await open(t)
     await writer.put(KEY, 1)
     await time.advance(5000)
@@ -82,7 +82,7 @@ for (const [title, key] of CASES) {
   })
 }
 
-test('a shard that no longer refuses catches up after the rest (SPEC R14)', async t => {
+test('a shard that no longer refuses catches up after the backoff (SPEC R14)', async t => {
   const { time, writer, refuser, heal } = await open(t)
   await writer.put(KEY, 1)
   await time.advance(25_000)

@@ -4,7 +4,7 @@ import type { CacheContext } from '../../../replication/contexts.js'
 import { RepairBackoff } from '../../../replication/repair/exchange.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
-test('a group rests once a peer that has to fetch first does not (SPEC R14)', async t => {
+test('a group backs off once a peer that has to fetch first does not (SPEC R14)', async t => {
   const time = new VirtualTime(1)
   const membership = { pace: { heartbeatMs: 500, failureTimeoutMs: 3000 } }
   const context = { ports: time.ports('a'), membership } as unknown as CacheContext

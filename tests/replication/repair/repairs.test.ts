@@ -114,7 +114,7 @@ async function mergedByTurn (bytes: number): Promise<number[]> {
   return counts
 }
 
-test('batches behind a gap are merged in pieces of a bounded size (SPEC B6)', async t => {
+test('batches behind a gap are merged in chunks of a bounded size (SPEC B6)', async t => {
   t.deepEqual(await mergedByTurn(1), [32, 8])
   t.deepEqual(await mergedByTurn(limits.maxMergedAtOnceBytes / 16), [16, 16, 8])
   t.is((await mergedByTurn(limits.maxDeltaBytes)).length, 40)

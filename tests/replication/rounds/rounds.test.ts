@@ -5,7 +5,7 @@ import { BusyError } from '../../../engine/errors.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { apart, FIELDS, SHARDS, together } from './three-nodes.js'
 
-test('one shard is repaired in one trip, by the node that lacks it (SPEC R32)', async t => {
+test('one shard is repaired in one round trip, by the node that lacks it (SPEC R32)', async t => {
   const { roundTrips, differ } = await apart(t)
   await differ(1)
   t.deepEqual(roundTrips, ['one at a'])

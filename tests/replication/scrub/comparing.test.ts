@@ -44,7 +44,7 @@ test('the status reports a shard with too many writes to be compared (SPEC R37)'
   t.deepEqual(cluster.alarms, [])
 })
 
-test('other floors, pending writes and expiry raise no alarm (SPEC R37)', async t => {
+test('other GC horizons, pending writes and expiry raise no alarm (SPEC R37)', async t => {
   const timing = { scrubPeriodMs: 100, tombstoneMinAgeMs: 0, collectIntervalMs: 150 }
   const cluster = await Scrubbed.open(t, ['a', 'b'], { replicas: 3, timing })
   await cluster.startNode('c', { timing: { ...timing, collectIntervalMs: 3_600_000 } })

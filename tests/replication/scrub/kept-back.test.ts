@@ -123,7 +123,7 @@ test('a group stays through a cut of another replica, and drain says why (SPEC R
   await cluster.time.until(() => phaseAt(cluster, 'a') === undefined, 'the hand-over', 600_000)
 })
 
-test('a replica that is leaving mends itself too (SPEC R38)', async t => {
+test('a replica that is leaving repairs itself too (SPEC R38)', async t => {
   const cluster = await Scrubbed.open(t, THREE)
   scrubAt(cluster, 'a').isPaused = true
   await cluster.damage('a', flipping('k7'), true)

@@ -34,7 +34,7 @@ test('a wrong value under a valid checksum in the store is overwritten (SPEC R39
   t.deepEqual(await cluster.recordAt('b', 'k7'), { n: 14 })
 })
 
-test('a cold shard is compared where it lies, and repaired as a guest (SPEC R39)', async t => {
+test('a cold shard is compared on disk, and loaded only for its repair (SPEC R39)', async t => {
   const cluster = await Scrubbed.open(t, THREE, COLD)
   await untilCold(cluster)
   await cluster.round()

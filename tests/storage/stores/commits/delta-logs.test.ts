@@ -7,7 +7,7 @@ import { SimRandom } from '../../../../verification/sim/random.js'
 import { StoredDeltaLogs } from '../../../../storage/stores/sqlite-deltas.js'
 import { describeSeed, pickSeed } from '../../../support/ports.js'
 
-test('each shard has the pieces that it was given and has not lost, in any history', t => {
+test('each shard has the chunks that it was given and has not lost, in any history', t => {
   const seed = pickSeed()
   t.log(describeSeed(seed))
   const random = new SimRandom(seed)
@@ -27,7 +27,7 @@ test('each shard has the pieces that it was given and has not lost, in any histo
   }
 })
 
-test('a delta log of tens of thousands keeps its pieces, and hands their room to the next', t => {
+test('a delta log of tens of thousands keeps its chunks, and hands their room to the next', t => {
   const deltaLogs = new StoredDeltaLogs()
   const rows = Array.from({ length: 20_000 }, (_, i) => 2 ** 40 + i)
   for (const shard of [0, 1]) {

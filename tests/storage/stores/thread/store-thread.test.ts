@@ -81,7 +81,7 @@ test.serial('a hanging write is not given up, and lets no heartbeat out (SPEC S8
   )
 })
 
-test.serial('a node that stands still goes on when its thread has ended (SPEC S8)', async t => {
+test.serial('a node that stalls goes on when its thread has ended (SPEC S8)', async t => {
   const thread = await lateThread(t, 'process.exit(3)')
   const store = new ThreadedStore(thread, { path: 'never.db', limits })
   await t.throwsAsync(store.commit(batch({})), { message: /has exited \(status 3\)/ })

@@ -41,7 +41,7 @@ test('a node that handed over is waited for by none that it left behind (SPEC R2
   t.deepEqual(cluster.eventsOf('data-lost'), [])
 })
 
-test('a holder that took over from a lost one is waited for, though late (SPEC R22)', async t => {
+test('a replica that took over from a lost one is waited for, though late (SPEC R22)', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { replicas: 2, expect: ['write-failed'] })
   await fill(cluster, 'a', 1)
   cluster.kill('a')
@@ -156,7 +156,7 @@ test('a node that starts beside another one keeps its own roster (SPEC R22)', as
 })
 
 for (const replicas of [2, 3]) {
-  test(`of ${replicas} holders one that left in order is not waited for (SPEC R22)`, async t => {
+  test(`of ${replicas} replicas one that left in order is not waited for (SPEC R22)`, async t => {
     const cluster = await startCluster(t, ['a', 'b', 'd'], { replicas })
     const { time } = cluster
     await fill(cluster, 'a', 1)
@@ -189,7 +189,7 @@ test('a store that was given up stays so when its node starts again (SPEC R22)',
   t.is((await cluster.scan(cluster.cache('b'))).size, keys.length)
 })
 
-test('a holder that began anew learns what was deleted long ago (SPEC R25)', async t => {
+test('a replica that started over learns what was deleted long ago (SPEC R25)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], {
     replicas: 2,
     timing: { collectIntervalMs: 200, tombstoneMinAgeMs: 6000 }

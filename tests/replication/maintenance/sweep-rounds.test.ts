@@ -31,7 +31,7 @@ async function sweptWith (expiredInEach: number): Promise<number[]> {
   return swept
 }
 
-test('a sweep for expiries that takes several turns comes to its end, and rests', async t => {
+test('a sweep for expiries that takes several turns comes to its end, and pauses', async t => {
   t.deepEqual(await sweptWith(0), [0, 2, 1, 3])
 })
 

@@ -1,11 +1,11 @@
-/** A process that stands still for longer than the failure timeout, and goes on. */
+/** A process that stalls for longer than the failure timeout, and goes on. */
 import test from 'ava'
 import { connect, type MillpondEvent } from '../../../index.js'
 import { waitFor } from '../../../verification/testing/support.js'
 import { startMillpond } from '../../support/millpond-process.js'
 import { startNatsServer } from '../../support/nats-server.js'
 
-test('who stood still takes nobody for gone whose heartbeats wait (SPEC R15)', async t => {
+test('who stalled takes nobody for gone whose heartbeats wait (SPEC R15)', async t => {
   const server = await startNatsServer()
   t.teardown(() => server.stop())
   const node = startMillpond(t, ['node', '--cluster', 'still', '--nats', server.url, '--name', 'n',

@@ -33,7 +33,7 @@ test('writes and requests have half of the time each (SPEC B11)', async t => {
   t.is(done.join(''), '1a234b567cd')
 })
 
-test('the process that has most waiting makes room, and is told so (SPEC B11)', async t => {
+test('the process that has most waiting is refused, and gets an error (SPEC B11)', async t => {
   const { time, queue, chunk, done } = busy()
   const [first, last] = [queue.request('a', chunk('1')), queue.request('a', chunk('2'))]
   t.deepEqual(Array.from('abb', name => queue.freeCapacityFor(name)), [false, true, false])

@@ -1,7 +1,7 @@
 /** The scenarios of real processes under faults. */
 import { scenarioOf, SCRIPTED_SCENARIOS } from '../../verification/chaos/scenarios.js'
 import { IS_THOROUGH } from '../support/thorough.js'
-import { keepTheirPromises } from './support/stories.js'
+import { keepTheirPromises } from './support/scenarios.js'
 
 /** Each takes most of a minute, so CI runs a sample. */
 const SAMPLE = ['five-to-two', 'one-back-first']

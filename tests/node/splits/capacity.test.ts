@@ -1,4 +1,4 @@
-/** Splits and merges beside a node whose budget has no room for the child shards. */
+/** Splits and merges beside a node whose budget has no capacity for the child shards. */
 import test, { type ExecutionContext } from 'ava'
 import { reshardingObstacles } from '../../../cli/commands/admin.js'
 import { limits, type Limits } from '../../../engine/limits.js'
@@ -156,7 +156,7 @@ test('a parent that had room in memory has room once it is cold (SPEC R61)', asy
   t.is((await cluster.scan(cluster.cache('a'))).size, 20)
 })
 
-test('a parent that is far heavier than its guess gets no heirs (SPEC R61)', async t => {
+test('a parent that is far heavier than its guess gets no children (SPEC R61)', async t => {
   const config = { memoryBudgetBytes: 600_000 }
   const options = { shards: 1, timing: { shardIdleMs: 1000 } }
   const { cluster, client, status } = await loneNode(t, options, config, { maxBlockBytes: 2048 })
@@ -225,13 +225,13 @@ async function behindHeavyParent (t: ExecutionContext): Promise<Cluster> {
   return cluster
 }
 
-test('heirs that are made in one turn wait for the weight of their parent (SPEC R61)', async t => {
+test('children made in one turn wait for the weight of their parent (SPEC R61)', async t => {
   const cluster = await behindHeavyParent(t)
   t.is(cluster.node('a').status().caches[CACHE]?.parentsLeft, 1)
   t.deepEqual(await cluster.time.wait(cluster.cache('a').get('late')), { v: 1 })
 })
 
-test('a put in a node whose heirs cannot be made goes to another holder (SPEC S16)', async t => {
+test('a put at a node that cannot make children goes to another replica (SPEC S16)', async t => {
   const cluster = await behindHeavyParent(t)
   await cluster.time.wait(cluster.cache('a').put('late', { v: 2 }))
   t.deepEqual(await cluster.time.wait(cluster.cache('b').get('late')), { v: 2 })

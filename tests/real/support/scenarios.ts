@@ -1,4 +1,4 @@
-/** Stories of real processes under faults as tests, each with a seed of its own. */
+/** Scenarios of real processes under faults as tests, each with a seed of its own. */
 import test from 'ava'
 import { summaryOf, reportText } from '../../../verification/chaos/report-output.js'
 import { runScenario, type Scenario } from '../../../verification/chaos/runner.js'

@@ -2,7 +2,7 @@ import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 
-test('records are counted anew unless the caller takes an earlier count', async t => {
+test('records are counted again unless the caller takes an earlier count', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
   const { time } = cluster
   const afterPut = async (key: string, options = {}) => {

@@ -1,4 +1,4 @@
-/** A NATS server that stands still while a client has much to send to it. */
+/** A NATS server that stalls while a client has much to send to it. */
 import test from 'ava'
 import { limits } from '../../engine/limits.js'
 import { systemPorts } from '../../node/system.js'

@@ -5,7 +5,7 @@ import { TimeSlicer } from '../../../engine/time-slices.js'
 import { patch } from '../../../verification/sim/patch.js'
 import { startCluster } from '../../support/cluster.js'
 
-test('batches wait for a turn with room, and those beyond the bound come again (B6)', async t => {
+test('batches wait for a free time slice, and those beyond the bound come again (B6)', async t => {
   const limits = limitsWith({ maxWritesPerBatch: 8, maxWaitingWriteBytes: 1 })
   const cluster = await startCluster(t, ['a'], { replicas: 1, limits })
   const cache = await cluster.client('w')
