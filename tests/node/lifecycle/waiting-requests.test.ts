@@ -1,25 +1,19 @@
-/** Requests whose answers wait for a store, as commits and imports do. */
+/** Requests whose answers wait for a store, as polls and imports do. */
 import test from 'ava'
-import { NodeServer, type NodeServerParts } from '../../../node/lifecycle/node-server.js'
-import type { NodeContext } from '../../../node/context.js'
-import { subjectsOf } from '../../../replication/transport/subjects.js'
-import { VirtualTime } from '../../support/virtual-time.js'
+import { limitsWith } from '../../../engine/limits.js'
+import { startCluster } from '../../support/cluster.js'
 
 test('requests count against their bound until they are answered (SPEC B1)', async t => {
-  const handlers = new Map<string, () => Promise<unknown>>()
-  const subjects = subjectsOf('test')
-  const context = {
-    subjects,
-    limits: { maxWaitingRequests: 2 },
-    ports: new VirtualTime(1).ports('a'),
-    messenger: { serve: handlers.set.bind(handlers) }
-  }
-  const parts = { self: { name: 'a', id: 'a' }, requests: { answer: () => Promise.resolve() } }
-  new NodeServer(context as unknown as NodeContext, parts as unknown as NodeServerParts).start()
-  const serve = handlers.get(subjects.requests('a')) as (...all: unknown[]) => Promise<unknown>
-  const ask = () => serve({}, subjects.requests('a'))
-  const taken = [ask(), ask()]
-  await t.throwsAsync(ask(), { code: 'TOO_BUSY' })
-  await Promise.all(taken)
-  await t.notThrowsAsync(ask())
+  const limits = limitsWith({ maxWaitingRequests: 2 })
+  const cluster = await startCluster(t, ['a'], { seed: 1, shards: 1, groups: 1, limits })
+  const { time } = cluster
+  const cache = await cluster.client('r')
+  const batches = Promise.all(['g', 'h'].map(group => cache.consume({ group }).next()))
+  await time.advance(2000)
+  cluster.commitMs = 1000 // both polls wait for the store to have the write
+  await time.wait(cluster.cache('a').put('k', { n: 1 }, { ack: 'buffered' }))
+  await time.advance(100)
+  await t.throwsAsync(time.wait(cache.get('k', { timeoutMs: 200 })), { code: 'TOO_BUSY' })
+  await time.wait(batches)
+  t.deepEqual(await time.wait(cache.get('k')), { n: 1 })
 })
