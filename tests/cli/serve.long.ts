@@ -97,7 +97,7 @@ test.serial('serve passes calls on, streams watches, and lets no web page in', a
   t.like(await server.end('SIGTERM'), { status: 0, stderr: '' })
 })
 
-test.serial('with a token, serve answers nothing without it', async t => {
+test.serial('with a token, serve answers nothing without it (SPEC N10)', async t => {
   const folder = mkdtempSync(join(tmpdir(), 'millpond-serve-'))
   t.teardown(() => rmSync(folder, { recursive: true }))
   const token = 'a-token-for-this-test'
