@@ -96,6 +96,11 @@ function sizeOf ({ snapshot, blocks }: CompactedShard): number {
   return blocks.reduce((sum, { length }) => sum + length, snapshot.length)
 }
 
+function emptyShard (limits: Limits, now: number): Shard {
+  const noListeners = { onDelta: () => {}, onEvent: () => {} }
+  return new Shard({ limits, shard: 0, incarnation: 2 ** 32 - 1, now: () => now, ...noListeners })
+}
+
 /**
  * Builds a new shard from the blocks of a compaction. Returns null if they do not match their
  * snapshot.
@@ -108,14 +113,7 @@ export function shardOfCompaction (
   now = 0,
   mayBeCold = false
 ): Shard | null {
-  const noListeners = { onDelta: () => {}, onEvent: () => {} }
-  const shard = new Shard({
-    limits,
-    shard: 0,
-    incarnation: 2 ** 32 - 1,
-    now: () => now,
-    ...noListeners
-  })
+  const shard = emptyShard(limits, now)
   const snapshot = decodeSnapshot(compacted.snapshot, limits)
   if (snapshot === null) return null
   for (const [index, block] of compacted.blocks.entries()) {
@@ -129,6 +127,20 @@ export function shardOfCompaction (
   const isSame = sameVector(shard.stateVector, snapshot.stateVector) &&
     surpluses.every(surplus => areBounds ? surplus >= 0 : surplus === 0)
   return isSame ? shard : null
+}
+
+/**
+ * The size of what the indexed blocks held when they were written. A record that was deleted during
+ * the compaction stays in them, as it would if the delete had come just afterwards.
+ */
+function sizeBeforeLateBlocks (compacted: CompactedShard, limits: Limits): number {
+  const shard = emptyShard(limits, 0)
+  const snapshot = decodeSnapshot(compacted.snapshot, limits)
+  if (snapshot === null) return 0
+  for (const [index, block] of compacted.blocks.slice(0, firstLateBlock(snapshot)).entries()) {
+    if (!isPage(snapshot, index)) shard.merge(decodeBlock(block).update, true)
+  }
+  return sizeOf(compactWhole(shard, limits))
 }
 
 /** Compares the size of a snapshot with that of a rewritten copy, which has only live entries. */
@@ -146,7 +158,9 @@ function checkSnapshot (
     )
   }
   const slim = sizeOf(compactWhole(shard, limits))
-  if (sizeOf(compacted) > slim * 2 + limits.minStoredDeltaBytes) {
+  const exceeds = (live: number): boolean =>
+    sizeOf(compacted) > live * 2 + limits.minStoredDeltaBytes
+  if (exceeds(slim) && exceeds(sizeBeforeLateBlocks(compacted, limits))) {
     throw new Violation(
       'a store follows the live records',
       `${where} has a snapshot of ${sizeOf(compacted)} bytes, its live records take ${slim}`
