@@ -43,7 +43,8 @@ const unacknowledged = async (stream: string, consumer = 'bridge') => {
   return info.num_pending + info.num_ack_pending
 }
 
-test('two bridges share a stream, and a replay of it changes nothing (SPEC P12)', async t => {
+// Two serial tests: other tests can block this process for longer than the server waits.
+test.serial('two bridges share a stream, and a replay changes nothing (SPEC P12)', async t => {
   const { start, records } = await openBridgeNode(t)
   await addStream('shared')
   const both = [start(from('shared')), start(from('shared'))]
@@ -57,7 +58,6 @@ test('two bridges share a stream, and a replay of it changes nothing (SPEC P12)'
   t.deepEqual(await records(), { a: { n: 4999, count: 5000 } })
 })
 
-// Serial, because the other tests can block this process for longer than the server waits.
 test.serial('a stalled pipeline holds few messages, and none is delivered again', async t => {
   await addStream('slow')
   await publish('slow', sales(5000))
