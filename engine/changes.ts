@@ -210,19 +210,19 @@ function waitsBetween ({ log }: Shard, from: StateVector, to: StateVector): bool
  * Picks the records to deliver early. Most pages get none, because finding them scans all waiting
  * records. If everything that was waiting has been rewritten since the previous page, the order of
  * the log means nothing, and every page gets some.
- * @param chance any whole number, used as a source of randomness
+ * @param randomness any whole number
  */
 function pickEarlyRecords (
   shard: Shard,
   { seen, readDependency }: Cursor,
   rotation: Rotation,
   limit: number,
-  chance: number
+  randomness: number
 ): EarlyRecords {
   const isOrdered = waitsBetween(shard, seen, readDependency)
   const earned = isOrdered ? Math.floor(rotation.walked / WALKED_PER_EARLY) : limit
   if (earned < Math.min(limit, Math.max(1, rotation.size))) return NO_EARLY_RECORDS
-  const waiting = [...waitingRecords(shard, seen, chance).values()]
+  const waiting = [...waitingRecords(shard, seen, randomness).values()]
   const isOfNewest = isOrdered && rotation.turn === 1 && !covers(readDependency, shard.stateVector)
   const of = isOfNewest ? 'newest' : 'all'
   const newest = Math.min(waiting.length, shard.limits.maxRotatedEntries) / WAITING_PER_NEWEST
@@ -243,7 +243,7 @@ function rotationHashOf ({ key }: Entry): number {
  * again from a pseudo-random position. That way, records that are always written in the same order
  * all get a chance.
  */
-function waitingRecords (shard: Shard, seen: StateVector, chance: number): Map<string, Entry> {
+function waitingRecords (shard: Shard, seen: StateVector, randomness: number): Map<string, Entry> {
   const { log, index, stateVector, limits: { maxRotatedEntries } } = shard
   const heads = new Map<string, Entry>()
   const spans = [...stateVector]
@@ -260,11 +260,11 @@ function waitingRecords (shard: Shard, seen: StateVector, chance: number): Map<s
       return true
     })
   }
-  const span = spans[chance % spans.length]
+  const span = spans[randomness % spans.length]
   if (walks.length === 0 || span === undefined) return heads
   const { incarnation, from, end } = span
   left = maxRotatedEntries
-  log.eachLive(incarnation, from + hash53(`${chance}`) % (end - from), entry => {
+  log.eachLive(incarnation, from + hash53(`${randomness}`) % (end - from), entry => {
     heads.set(entry.key, index.headOf(entry))
     return --left > 0
   })
@@ -482,13 +482,13 @@ export function changesSince (
     changes.push(change)
   }
   // Pick the first writer by a hash of the cursor: stateless, and uncorrelated with write patterns.
-  const chance = round === undefined && stateVector.size === 1
+  const randomness = round === undefined && stateVector.size === 1
     ? 0
     : hash32(`${entriesBelow(cursor.seen)} ${entriesBelow(stateVector)}`)
   const rotation = rotationOf(round)
   const due = rotation === undefined || until !== undefined
     ? NO_EARLY_RECORDS
-    : pickEarlyRecords(shard, cursor, rotation, limit, chance)
+    : pickEarlyRecords(shard, cursor, rotation, limit, randomness)
   for (const head of due.heads) {
     if (!isFull() && wouldShare(head)) ending.large = 'next'
     if (isFull()) break
@@ -499,7 +499,7 @@ export function changesSince (
   const above = [...until ?? stateVector].filter(([incarnation, end]) =>
     (seen.get(incarnation) ?? 0) < end
   )
-  const first = chance % above.length
+  const first = randomness % above.length
   let waiting = [...above.slice(first), ...above.slice(0, first)]
   let visited = 0
   do {

@@ -121,7 +121,7 @@ function trim (
     name => fields.has(name) || !shape.sets(name),
     values,
     fieldState =>
-      kindOf(fieldState).isMute(fieldState)
+      kindOf(fieldState).onlyHides(fieldState)
         ? fieldState
         : intersectFieldStates(fieldState, fieldStates.get(nameOfFieldState(fieldState)))
   )
@@ -330,7 +330,7 @@ class OldRemovals {
       )
     const isLater = removing.isLaterThan(adding)
     for (const fieldState of fieldStatesOf(removing)) {
-      if (!kindOf(fieldState).isMute(fieldState)) continue
+      if (!kindOf(fieldState).onlyHides(fieldState)) continue
       if (!fieldStatesOf(adding).some(add => removes(fieldState, add, isLater) && isOpen(add))) {
         continue
       }
@@ -485,7 +485,7 @@ function sparedIn (
       // A field state that shows nothing is never unset, so it can outlive such a tombstone.
       isSpared = purgedVersion !== -1 &&
         statesOfField(index.get(key), field).some(fieldState =>
-          !kindOf(fieldState).isMute(fieldState) && fieldState.epoch < purgedVersion
+          !kindOf(fieldState).onlyHides(fieldState) && fieldState.epoch < purgedVersion
         )
       known.set(name, isSpared)
     }

@@ -65,7 +65,7 @@ export function hashOfContents (entry: Entry): bigint {
   if (isTombstone(entry)) return 0n
   const { key, incarnation, clock, version, stamp, clears, shape, bytes, extra, copied } = entry
   const fieldStates = fieldStatesOf(entry).filter(fieldState =>
-    !kindOf(fieldState).isMute(fieldState)
+    !kindOf(fieldState).onlyHides(fieldState)
   )
   const head = [key, incarnation, clock, version, stamp, clears, extra?.expires ?? 0,
     extra?.late ?? 0, copied && [copied.of, copied.clock, copied.copies],

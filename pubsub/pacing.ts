@@ -159,7 +159,7 @@ const MAX_CONSUMER_RETRY_MS = 2000
 /** A consumer gives its poll slot to others once a replica has not answered for this long. */
 export const POLL_SLOT_MS = 100
 /** A node answers limits.maxAskingConsumers small polls in about this time. */
-const NEAR_TRIP_MS = 4
+const NEAR_ROUND_TRIP_MS = 4
 
 export class RequestSlots {
   readonly #options: RequestSlotsOptions
@@ -180,7 +180,7 @@ export class RequestSlots {
   /** Grows with the round-trip time, because a request in transit puts no load on a node. */
   get #slots (): number {
     const { requests, limits } = this.#options
-    const times = Math.max(1, Math.floor(requests.farthestRoundTripMs / NEAR_TRIP_MS))
+    const times = Math.max(1, Math.floor(requests.farthestRoundTripMs / NEAR_ROUND_TRIP_MS))
     return Math.min(limits.maxAskingConsumers * times, limits.maxFarAskingConsumers)
   }
 

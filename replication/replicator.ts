@@ -87,7 +87,7 @@ function cacheStateOf (
       // A group that is being handed over reports no digest: peers would take an equal digest as a
       // confirmation from this replica.
       group => [group, outbox.sequence(group),
-        held.isParting(group) ? '' : shards.loggedRoot(group), shards.cursorRoot(group),
+        held.isAboutToDrop(group) ? '' : shards.loggedRoot(group), shards.cursorRoot(group),
         held.phase(group) ?? 'syncing']
     )
   }

@@ -363,7 +363,7 @@ export class ColdCompactionSource implements CompactionSource {
     this.#notAlone.add(entry)
     this.#hashes[hash % HASH_LISTS]?.push(isTombstone(entry) ? -hash : hash)
     // Only the whole record shows whether a removal leaves anything of the field.
-    if (fieldStatesOf(entry).some(fieldState => kindOf(fieldState).isMute(fieldState))) {
+    if (fieldStatesOf(entry).some(fieldState => kindOf(fieldState).onlyHides(fieldState))) {
       this.#more.isExact = false
     }
   }

@@ -403,7 +403,7 @@ const COUNTS_OF_INCREMENT = ['at', 'expires', 'partition', 'retryUntil'] as cons
 
 const sharedMethods = {
   read,
-  isMute,
+  onlyHides,
   staysUntil: () => 0,
   isThere: (fieldStates: ReadonlyArray<AggregateState | ExpiryState>, now: number) =>
     fieldStates.some(fieldState =>
@@ -567,7 +567,7 @@ function read (
   return all
 }
 
-function isMute (fieldState: AggregateState | ExpiryState): boolean {
+function onlyHides (fieldState: AggregateState | ExpiryState): boolean {
   return fieldState.kind === 'expiry' || fieldState.value === undefined
 }
 

@@ -472,7 +472,7 @@ export const document: FieldKindDefinition<DocumentKind> = {
   },
 
   isThere,
-  isMute: () => false,
+  onlyHides: () => false,
   staysUntil: () => 0,
   partOf: () => undefined,
   nameOf: fieldState =>

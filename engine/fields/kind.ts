@@ -157,7 +157,7 @@ export interface FieldKindDefinition<T extends KindTypes> {
    */
   isThere(fieldStates: readonly T['claim'][], now: number): boolean
   /** Whether the state adds no value and only hides others. It can then be purged like a delete. */
-  isMute(fieldState: T['claim']): boolean
+  onlyHides(fieldState: T['claim']): boolean
   /** The time until which a tombstone must stay, even if all have seen it. 0 if there is none. */
   staysUntil(fieldState: T['claim']): number
   /**

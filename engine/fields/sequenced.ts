@@ -80,7 +80,7 @@ export const sequenced: FieldKindDefinition<SequencedKind> = {
 
   read,
 
-  isMute: ({ value }) => value === undefined,
+  onlyHides: ({ value }) => value === undefined,
   staysUntil: () => 0,
   isThere: fieldStates => read(fieldStates) !== undefined,
   partOf: () => undefined,

@@ -159,7 +159,7 @@ export const set: FieldKindDefinition<SetKind> = {
     )
   },
 
-  isMute: ({ kind }) => kind === 'remove',
+  onlyHides: ({ kind }) => kind === 'remove',
   staysUntil: ({ kind, epoch, sequence }) =>
     kind === 'remove' && sequence >= MIN_ID_SEQUENCE ? epoch + REMOVAL_MEMORY + REMOVAL_MARGIN : 0,
   // A removal may hide a duplicate of its add that has a later timestamp and is still live.

@@ -160,7 +160,7 @@ export function isDeleted (head: Entry, now = 0): boolean {
     if (entry.shape.set > 0 && !hasExpired(entry, now)) return false
     for (const fieldState of fieldStatesOf(entry)) {
       const kind = kindOf(fieldState)
-      if (kind.isMute(fieldState)) continue
+      if (kind.onlyHides(fieldState)) continue
       const all = isAggregate(fieldState)
         ? [fieldState]
         : statesOfPart(head, fieldState.field, kind, kind.partOf(fieldState))

@@ -156,7 +156,7 @@ function recordLoss (
 }
 
 function isVisible (fieldState: FieldState): boolean {
-  return !kindOf(fieldState).isMute(fieldState)
+  return !kindOf(fieldState).onlyHides(fieldState)
 }
 
 /** Removes the field states that a clear, or a register of the same field, ends. */

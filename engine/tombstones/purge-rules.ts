@@ -55,7 +55,7 @@ export interface Retention {
 /** Whether an entry adds no value to its record. */
 export function isTombstone (entry: Entry): boolean {
   return entry.shape.set === 0 &&
-    fieldStatesOf(entry).every(fieldState => kindOf(fieldState).isMute(fieldState))
+    fieldStatesOf(entry).every(fieldState => kindOf(fieldState).onlyHides(fieldState))
 }
 
 /**
@@ -90,7 +90,9 @@ export function idleCheck (
     let visible = visibleNames.get(place)
     if (visible === undefined) {
       const all = statesOfPart(index.get(key), fieldState.field, kind, kind.partOf(fieldState))
-      visible = new Set(all.filter(other => !kind.isMute(other)).map(other => kind.nameOf(other)))
+      visible = new Set(
+        all.filter(other => !kind.onlyHides(other)).map(other => kind.nameOf(other))
+      )
       if (all.length > 1) visibleNames.set(place, visible)
     }
     return visible.has(kind.nameOf(fieldState))

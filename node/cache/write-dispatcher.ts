@@ -460,7 +460,7 @@ export class WriteDispatcher {
     if (forwarder.has(write.key)) return false // it would overtake an earlier write
     const group = router.topology.groupOf(shard)
     const phase = local.held.phase(group)
-    if (!local.writes.takes(group, write) || local.held.isParting(group)) return false
+    if (!local.writes.takes(group, write) || local.held.isAboutToDrop(group)) return false
     return write.operations !== undefined || isReadHere(phase) ||
       router.replicas(group)[0] === router.here
   }

@@ -540,7 +540,7 @@ export class LocalNode implements MillpondNode {
         caches: Object.fromEntries(
           [...replicas].map(([cache, { replicator, splits, stats }]) => [
             cache,
-            { ...replicator.describe(), ...splits.told, stats }
+            { ...replicator.describe(), ...splits.heartbeatFields, stats }
           ])
         )
       })

@@ -129,7 +129,7 @@ class ExistingRecord {
   }
 
   #isInDoubt (fieldState: FieldState): boolean {
-    return !kindOf(fieldState).isMute(fieldState) && fieldState.epoch <= this.#forgotten
+    return !kindOf(fieldState).onlyHides(fieldState) && fieldState.epoch <= this.#forgotten
   }
 }
 

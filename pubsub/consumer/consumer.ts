@@ -268,7 +268,7 @@ class Consumer implements LiveConsumer {
       this.#reader.suppression?.forgetKey(key)
       this.#wake.now()
     }
-    this.#member.heartbeats.beat()
+    this.#member.heartbeats.sendNow()
     if (!this.#scope.hasOwnCursors) {
       void watchGenerations(this.#scope, this.#member.share, this.#commits)
     }

@@ -108,7 +108,7 @@ interface KeyedJob<Ticket> {
 interface KeyState<Ticket> {
   waiting: KeyedJob<Ticket> | undefined
   failures: number
-  rest: Timer | undefined
+  backoff: Timer | undefined
 }
 
 /**
@@ -134,7 +134,7 @@ export class KeyedWork<Ticket> {
   /** The longest waiting first. */
   readonly #ready = new Set<string>()
   readonly #running = new Set<KeyedJob<Ticket>>()
-  #state: 'going' | 'paused' | 'stopped' = 'going'
+  #state: 'running' | 'paused' | 'stopped' = 'running'
 
   constructor (options: KeyedWorkOptions<Ticket>) {
     this.#options = options
@@ -168,7 +168,7 @@ export class KeyedWork<Ticket> {
   }
 
   get isRunning (): boolean {
-    return this.#state === 'going'
+    return this.#state === 'running'
   }
 
   add (jobs: readonly KeyedJob<Ticket>[]): void {
@@ -176,7 +176,7 @@ export class KeyedWork<Ticket> {
       const { key } = job.change
       const state = this.#keys.get(key)
       if (state === undefined) {
-        this.#keys.set(key, { waiting: job, failures: 0, rest: undefined })
+        this.#keys.set(key, { waiting: job, failures: 0, backoff: undefined })
         this.#ready.add(key)
       } else state.waiting = state.waiting === undefined ? job : this.#joined(state.waiting, job)
     }
@@ -190,16 +190,16 @@ export class KeyedWork<Ticket> {
   }
 
   /** A stop is final. */
-  become (state: 'going' | 'paused' | 'stopped'): void {
+  become (state: 'running' | 'paused' | 'stopped'): void {
     if (this.#state === 'stopped') return
     this.#state = state
-    if (state === 'stopped') { for (const { rest } of this.#keys.values()) rest?.cancel() }
+    if (state === 'stopped') { for (const { backoff } of this.#keys.values()) backoff?.cancel() }
     this.#start()
   }
 
   #start (): void {
     for (const key of this.#ready) {
-      if (this.#state !== 'going' || this.running >= this.#options.concurrency) return
+      if (this.#state !== 'running' || this.running >= this.#options.concurrency) return
       this.#ready.delete(key)
       void this.#run(key, this.#keys.get(key) as KeyState<Ticket>)
     }
@@ -223,7 +223,7 @@ export class KeyedWork<Ticket> {
       if (outcome === 'put-off') this.#ready.add(key)
       else {
         state.failures++
-        state.rest = timers.after(outcome, () => {
+        state.backoff = timers.after(outcome, () => {
           this.#ready.add(key)
           this.#start()
         })
@@ -428,7 +428,7 @@ export class HandlerLoop implements Handling {
   }
 
   resume (): void {
-    this.#work.become('going')
+    this.#work.become('running')
   }
 
   drain (): Promise<void> {

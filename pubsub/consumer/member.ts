@@ -279,7 +279,7 @@ class MemberHeartbeats {
    * Sends a heartbeat now, and keeps sending until `leave`, because the program may work on after
    * the consumer has ended.
    */
-  beat (): void {
+  sendNow (): void {
     this.#heartbeatAfter(memberHeartbeatMs(this.scope.context.pace(), true))
     if (this.#timer !== undefined) void this.#send(false)
   }
@@ -288,7 +288,7 @@ class MemberHeartbeats {
     const { timers } = this.scope.context.ports
     this.#timer?.cancel()
     if (this.#isStopped) return
-    this.#timer = timers.after(waitMs, () => this.beat())
+    this.#timer = timers.after(waitMs, () => this.sendNow())
   }
 
   /** Stops all heartbeats, including the last one that `leave` would send. */
@@ -355,7 +355,7 @@ class MemberHeartbeats {
       const wasKnown = sent.isKnown
       sent.isKnown = answer.state !== 'undated'
       if (sent.isKnown) this.#take(answer, claims.holds)
-      else if (isNewClock || wasKnown) this.beat()
+      else if (isNewClock || wasKnown) this.sendNow()
     } catch (error) {
       if (ending.aborted) return
       if (isRetryable(error)) return report.retrying(error, [])
@@ -571,7 +571,7 @@ export class GroupMember {
     const work = [...this.finishing ? [this.finishing()] : [], ...this.#commits]
     const release = (): void => {
       share.release(slices)
-      this.heartbeats.beat()
+      this.heartbeats.sendNow()
     }
     const redeliver = this.#lateWork.closing(slices)
     const ended = Promise.all(work)

@@ -197,16 +197,16 @@ class Polls {
 
 /** The shards that one poll read to their end. */
 interface ShardEnds {
-  readonly proven: readonly number[]
+  readonly inSync: readonly number[]
   /** Read to the end at a replica that is not in sync, and so may be missing records. */
-  readonly unproven: readonly number[]
+  readonly notInSync: readonly number[]
 }
 
 function endsOf (pages: readonly PollPage[]): ShardEnds {
   const last = pages.filter(({ behind, reset, more }) => !behind && !reset && !more)
   return {
-    proven: last.filter(page => page.unproven !== true).map(({ shard }) => shard),
-    unproven: last.filter(page => page.unproven === true).map(({ shard }) => shard)
+    inSync: last.filter(page => page.unproven !== true).map(({ shard }) => shard),
+    notInSync: last.filter(page => page.unproven === true).map(({ shard }) => shard)
   }
 }
 
@@ -245,16 +245,16 @@ export class CaughtUp {
   }
 
   /** @param resets the resets of the same poll, which apply before its pages */
-  note (resets: readonly number[], { proven, unproven }: ShardEnds): void {
+  note (resets: readonly number[], { inSync, notInSync }: ShardEnds): void {
     for (const shard of resets) {
       this.#done.delete(shard)
       this.#unreported.delete(shard)
     }
-    for (const shard of proven) {
+    for (const shard of inSync) {
       if (!this.#done.has(shard)) this.#unreported.add(shard)
       this.#done.add(shard)
     }
-    for (const shard of unproven) if (!this.#done.has(shard)) this.#unsure.add(shard)
+    for (const shard of notInSync) if (!this.#done.has(shard)) this.#unsure.add(shard)
   }
 
   /** Another member reads the shard from now on. */

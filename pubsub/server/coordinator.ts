@@ -132,7 +132,7 @@ export interface CoordinatingNode {
 
 interface MemberState {
   readonly name: string
-  beat: MemberHeartbeat
+  heartbeat: MemberHeartbeat
   /** When that heartbeat was sent. */
   lastHeartbeatMs: number
   /** When this incarnation joined. */
@@ -212,7 +212,7 @@ export class Coordinator {
   }
 
   lastHeartbeatOf (name: string): MemberHeartbeat | undefined {
-    return this.#members.get(name)?.beat
+    return this.#members.get(name)?.heartbeat
   }
 
   /** @throws LimitError if the group already has the maximum number of members */
@@ -225,7 +225,7 @@ export class Coordinator {
     }
     this.#lastHeartbeatMs = nowMs
     const { name, life, sequence } = heartbeat
-    const known = this.#members.get(name)?.beat
+    const known = this.#members.get(name)?.heartbeat
     if (known?.life !== life || known.sequence < sequence) this.#recordHeartbeat(heartbeat, sentMs)
     const isLingering = this.#isLingering(heartbeat, nowMs)
     if (!isLingering) this.#assign(nowMs)
@@ -269,7 +269,7 @@ export class Coordinator {
    */
   #beginLinger (heartbeat: MemberHeartbeat, nowMs: number): void {
     const firstSinceMs = this.node.firstSinceMs()
-    const hasLostMembers = [...this.#members.values()].some(member => !member.beat.isLast)
+    const hasLostMembers = [...this.#members.values()].some(member => !member.heartbeat.isLast)
     // Members leave a silent coordinator after their timeout, and one that is out of view at once.
     const arriveMs = Math.min(firstSinceMs, nowMs + coordinatorTimeoutMs(heartbeat))
     const quietMs = Math.max(arriveMs, hasLostMembers ? nowMs : -Infinity) + heartbeat.heartbeatMs
@@ -279,8 +279,8 @@ export class Coordinator {
     }
   }
 
-  #recordHeartbeat (beat: MemberHeartbeat, sentMs: number): void {
-    const { name, life, isLast, awayMs } = beat
+  #recordHeartbeat (heartbeat: MemberHeartbeat, sentMs: number): void {
+    const { name, life, isLast, awayMs } = heartbeat
     const before = this.#members.get(name)
     if (before === undefined && this.#members.size >= MAX_GROUP_MEMBERS) {
       throw new LimitError(
@@ -289,17 +289,17 @@ export class Coordinator {
       )
     }
     if (before === undefined) this.#isBalanced = false
-    else if (before.beat.life !== life) {
-      this.#end(before.beat.life)
-      this.#replaced.set(before.beat.life, before)
-      this.#isBalanced &&= before.beat.isExclusive === beat.isExclusive
+    else if (before.heartbeat.life !== life) {
+      this.#end(before.heartbeat.life)
+      this.#replaced.set(before.heartbeat.life, before)
+      this.#isBalanced &&= before.heartbeat.isExclusive === heartbeat.isExclusive
     }
-    const joinedMs = before?.beat.life === life ? before.joinedMs : sentMs
-    this.#members.set(name, { ...before, name, beat, lastHeartbeatMs: sentMs, joinedMs })
+    const joinedMs = before?.heartbeat.life === life ? before.joinedMs : sentMs
+    this.#members.set(name, { ...before, name, heartbeat, lastHeartbeatMs: sentMs, joinedMs })
     if (isLast) {
       this.#end(life)
       this.#free(life)
-    } else this.#noteClaims(beat, sentMs)
+    } else this.#noteClaims(heartbeat, sentMs)
     if (isLast && awayMs === 0) this.#removeMember(name)
   }
 
@@ -357,8 +357,8 @@ export class Coordinator {
       members.some(member => member.wasAway === true && isPresent(member, nowMs))
     ) {
       for (const member of members) member.wasAway = !isPresent(member, nowMs)
-      const candidates = candidatesAmong(members).map(({ name, beat, wasAway = false }) => (
-        { name, near: new Set(beat.near), isAway: wasAway }
+      const candidates = candidatesAmong(members).map(({ name, heartbeat, wasAway = false }) => (
+        { name, near: new Set(heartbeat.near), isAway: wasAway }
       ))
       this.#targets = balance(this.topology, candidates, this.#targets)
       this.#isBalanced = true
@@ -366,13 +366,13 @@ export class Coordinator {
     const term = (Math.floor(this.#term / TERM_STEP) + 1) * TERM_STEP + this.node.id % TERM_STEP
     const handOverMs = new Map(
       [...members, ...this.#replaced.values()].filter(member => isPresent(member, nowMs)).map((
-        { beat }
-      ) => [beat.life, beat.handOverMs])
+        { heartbeat }
+      ) => [heartbeat.life, heartbeat.handOverMs])
     )
     const isOverdue = (grant: Grant): boolean =>
       nowMs - (grant.revokedMs ??= nowMs) >= (handOverMs.get(grant.life) ?? 0)
     for (const [slice, name] of this.#targets) {
-      const [{ life, isLast }, grant] = [(this.#members.get(name) as MemberState).beat,
+      const [{ life, isLast }, grant] = [(this.#members.get(name) as MemberState).heartbeat,
         this.#grants.get(slice)]
       if (grant?.life === life) grant.revokedMs = undefined
       else if (grant === undefined || isOverdue(grant)) {
@@ -382,7 +382,7 @@ export class Coordinator {
   }
 
   #removeMember (name: string): void {
-    this.#free((this.#members.get(name) as MemberState).beat.life)
+    this.#free((this.#members.get(name) as MemberState).heartbeat.life)
     this.#members.delete(name)
     this.#isBalanced = false
   }
@@ -404,18 +404,18 @@ export class Coordinator {
  * latest one does, because it read its cursors last and may have fenced the others in its database.
  */
 function candidatesAmong (members: readonly MemberState[]): readonly MemberState[] {
-  const exclusive = members.filter(({ beat }) => beat.isExclusive)
+  const exclusive = members.filter(({ heartbeat }) => heartbeat.isExclusive)
   return exclusive.length === 0
     ? members
     : exclusive.sort((a, b) => startedMsOf(b) - startedMsOf(a)).slice(0, 1)
 }
 
-function startedMsOf ({ beat, lastHeartbeatMs }: MemberState): number {
-  return lastHeartbeatMs - beat.ageMs
+function startedMsOf ({ heartbeat, lastHeartbeatMs }: MemberState): number {
+  return lastHeartbeatMs - heartbeat.ageMs
 }
 
-function isPresent ({ beat, lastHeartbeatMs }: MemberState, nowMs: number): boolean {
-  return !beat.isLast && nowMs - lastHeartbeatMs < beat.failureTimeoutMs
+function isPresent ({ heartbeat, lastHeartbeatMs }: MemberState, nowMs: number): boolean {
+  return !heartbeat.isLast && nowMs - lastHeartbeatMs < heartbeat.failureTimeoutMs
 }
 
 /** Whether a later incarnation is running under the name in this heartbeat. */
@@ -424,12 +424,14 @@ function isReplaced (
   member: MemberState | undefined,
   sentMs: number
 ): boolean {
-  if (member === undefined || member.beat.life === life || !isPresent(member, sentMs)) return false
+  if (member === undefined || member.heartbeat.life === life || !isPresent(member, sentMs)) {
+    return false
+  }
   return startedMsOf(member) > sentMs - ageMs
 }
 
 function isGone (member: MemberState, nowMs: number): boolean {
-  return !isPresent(member, nowMs) && nowMs - member.lastHeartbeatMs >= member.beat.awayMs
+  return !isPresent(member, nowMs) && nowMs - member.lastHeartbeatMs >= member.heartbeat.awayMs
 }
 
 /*

@@ -84,7 +84,7 @@ export function recordAnnouncedTerms (
     const [shard] = topology.includesSlice(slice) ? topology.shardsOfSlice(slice) : []
     if (shard === undefined) return []
     const group = topology.groupOf(shard)
-    const isHere = held.has(group) && !held.isParting(group) && cursors.isRead(group)
+    const isHere = held.has(group) && !held.isAboutToDrop(group) && cursors.isRead(group)
     return isHere && cursors.standing(shard, consumerGroup) !== undefined ? [[shard]] : []
   })
   recordTerms(replicator, request, known, clock)

@@ -156,11 +156,11 @@ async function coldRows (
   const table = replicator.shards
   const rows = keys.map(() => NO_ROW)
   const byShard = groupedBy(keys.entries(), ([place]) => shards[place] as number)
-  const visits = [...byShard.values()].flatMap(all => chunksOf(all, keysPerColdRead(limits)))
+  const coldReads = [...byShard.values()].flatMap(all => chunksOf(all, keysPerColdRead(limits)))
     .map(some => ({ some, first: some[0]?.[0] as number })).sort((a, b) => b.first - a.first)
   let capacity = capacityOfReply(asked, limits)
   const worker = async (): Promise<void> => {
-    for (let next; capacity > 0 && (next = visits.pop()) !== undefined;) {
+    for (let next; capacity > 0 && (next = coldReads.pop()) !== undefined;) {
       const { some, first } = next
       const shard = shards[first] as number
       await table.withShard(shard, { kind: 'keys', keys: some.map(([, key]) => key) }, () => {
@@ -171,8 +171,8 @@ async function coldRows (
       })
     }
   }
-  await Promise.all(Array.from({ length: Math.min(visits.length, limits.maxColdReads) }, worker))
-  return rows.slice(0, visits.at(-1)?.first)
+  await Promise.all(Array.from({ length: Math.min(coldReads.length, limits.maxColdReads) }, worker))
+  return rows.slice(0, coldReads.at(-1)?.first)
 }
 
 function rowsThatFit (

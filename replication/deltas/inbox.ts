@@ -127,7 +127,7 @@ type InboxContext = Pick<CacheContext, 'cache' | 'limits' | 'onEvent' | 'meterin
 
 export interface InboxParts {
   readonly shards: Pick<ShardSet, 'mergeSoon' | 'withCursors' | 'cursors' | 'topology'>
-  readonly held: Pick<HeldGroups, 'has' | 'isParting'>
+  readonly held: Pick<HeldGroups, 'has' | 'isAboutToDrop'>
   readonly stored: Pick<StoredConfirmations, 'want'>
   readonly gaps: GapListener
   readonly traces: Pick<RecordTraces, 'keep'>
@@ -330,7 +330,7 @@ export class Inbox {
   #confirm (node: string, incarnation: number, group: number, position: PeerPosition): void {
     const { stored, held } = this.#parts
     const { merged, wanted } = position
-    if (held.isParting(group)) return
+    if (held.isAboutToDrop(group)) return
     if (wanted > 0 && merged >= wanted) {
       position.wanted = 0
       stored.want(node, incarnation, group, merged)

@@ -39,7 +39,7 @@ export class HeldGroups {
   readonly #roster: GroupRoster
   readonly #held = new Map<number, HeldState>()
   readonly #listeners: GroupListener[] = []
-  readonly #parting = new Set<number>()
+  readonly #aboutToDrop = new Set<number>()
   readonly #fragments = new Set<number>()
   readonly #placement: Placement
   readonly #near: NearReplicas
@@ -162,7 +162,7 @@ export class HeldGroups {
   }
 
   /** Whether this node will drop the group once its owners have all of it. */
-  isGoing (group: number): boolean {
+  isHandingOver (group: number): boolean {
     const phase = this.phase(group)
     return isLeavingOrStray(phase) || (phase === 'stale' && !this.#isOwner(group))
   }
@@ -171,14 +171,14 @@ export class HeldGroups {
    * Whether the group is about to be dropped, provided that its owners have all that is here. No
    * more writes are accepted or confirmed for it.
    */
-  isParting (group: number): boolean {
-    return this.#parting.has(group)
+  isAboutToDrop (group: number): boolean {
+    return this.#aboutToDrop.has(group)
   }
 
-  /** Starts or ends the last step of a hand-over (see isParting). */
-  part (group: number, isParting: boolean): void {
-    if (isParting) this.#parting.add(group)
-    else this.#parting.delete(group)
+  /** Starts or ends the last step of a hand-over (see isAboutToDrop). */
+  setAboutToDrop (group: number, isAboutToDrop: boolean): void {
+    if (isAboutToDrop) this.#aboutToDrop.add(group)
+    else this.#aboutToDrop.delete(group)
   }
 
   /**

@@ -46,7 +46,7 @@ export interface RoundRequest {
 export interface GroupFacts {
   /** The sequence of the last batch that the peer had published. */
   readonly sequence: number
-  readonly isProven: boolean
+  readonly isInSync: boolean
 }
 
 /** The non-empty items of one group: a bitmap with one bit for each position, and their values. */
@@ -126,7 +126,7 @@ export function decodeRoundRequest (bytes: Uint8Array, limits: Limits): RoundReq
 
 export function encodeRoundAnswer ({ facts, finding }: RoundAnswer): Uint8Array {
   const writer = ByteWriter.begin()
-  writer.list(facts, of => writer.count(of ? 1 + 2 * of.sequence + Number(of.isProven) : 0))
+  writer.list(facts, of => writer.count(of ? 1 + 2 * of.sequence + Number(of.isInSync) : 0))
   writer.byte(KINDS.indexOf(finding.kind))
   if (finding.kind === 'one') {
     writer.count(finding.shard)
@@ -150,7 +150,7 @@ export function decodeRoundAnswer (bytes: Uint8Array): RoundAnswer {
   const reader = new ByteReader(bytes)
   const facts = reader.list(() => {
     const code = reader.count() - 1
-    return code < 0 ? null : { sequence: Math.floor(code / 2), isProven: code % 2 === 1 }
+    return code < 0 ? null : { sequence: Math.floor(code / 2), isInSync: code % 2 === 1 }
   })
   const finding = readRoundResult(reader)
   if (reader.left > 0) throw new RangeError('unexpected bytes after a repair round')

@@ -63,7 +63,7 @@ export class IdleGroups {
     const { cursors, held } = this.#parts
     const due = this.#versionAgo(groupRenewalMs(this.#context.timing))
     for (const group of cursors.lastUsedUpTo(consumerGroup, due)) {
-      if (held.has(group) && !held.isParting(group) && cursors.isRead(group)) {
+      if (held.has(group) && !held.isAboutToDrop(group) && cursors.isRead(group)) {
         this.#stampUse(group, consumerGroup)
       }
     }
@@ -183,7 +183,9 @@ export class ForcedResets {
     this.#run(async () => {
       // This node may have no cursors left. Any single peer knows nearly all the names.
       const answers = await Promise.allSettled(
-        peers.all().map(async ({ id }) => await client.ask(client.life(id), 'consumerGroups', {}))
+        peers.all().map(async ({ id }) =>
+          await client.ask(client.incarnationOf(id), 'consumerGroups', {})
+        )
       )
       await this.#reset(groups, answers.flatMap(it => it.status === 'fulfilled' ? it.value : []))
     })
@@ -216,7 +218,7 @@ export class ForcedResets {
     const date = Math.floor(membership.time.nowMs()) * VERSION_UNITS_PER_MS
     const reset = (shard: number): void => {
       const group = topology.groupOf(shard)
-      if (this.#closed || !held.has(group) || held.isParting(group)) return
+      if (this.#closed || !held.has(group) || held.isAboutToDrop(group)) return
       for (const name of names) {
         const generation = (cursors.standing(shard, name)?.generation ?? date) + 1
         writes.commitCursor(shard, name, startOf(shard, generation))

@@ -123,7 +123,7 @@ async function repairBuckets (context: ScrubContext, order: BucketRepair): Promi
   )
   const group = topology.groupOf(shard)
   // A leaving replica is repaired too, or two of them would block the handover for each other.
-  const mayChange = isInSync(held.phase(group)) && !held.isParting(group)
+  const mayChange = isInSync(held.phase(group)) && !held.isAboutToDrop(group)
   if (own === null || records.size === 0 || !mayChange) return
   sources.add(shard, peer.id)
   const repairing = { cut: terms.cut, records, below: decodeStateVector(answer.below, limits) }
@@ -543,7 +543,7 @@ export class ScrubFindings {
 
 export interface ScrubParts {
   readonly shards: ShardSet
-  readonly held: Pick<HeldGroups, 'phase' | 'has' | 'owners' | 'isGoing' | 'isParting'>
+  readonly held: Pick<HeldGroups, 'phase' | 'has' | 'owners' | 'isHandingOver' | 'isAboutToDrop'>
   readonly peers: CachePeers
   readonly roster: Pick<Roster, 'absent'>
   readonly client: Pick<PeerClient, 'ask'>

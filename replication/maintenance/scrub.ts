@@ -202,7 +202,7 @@ export class Scrub {
     const { topology, held } = this.#context
     const isOfGroup = (shard: number): boolean => topology.groupOf(shard) === group
     // A stray replica is never compared, so it would stay for ever.
-    return held.isGoing(group) && held.phase(group) !== 'stray' &&
+    return held.isHandingOver(group) && held.phase(group) !== 'stray' &&
       [...this.#findings.disputed, ...this.#reported].some(isOfGroup)
   }
 

@@ -142,7 +142,7 @@ export class Splits {
   }
 
   /** For the heartbeats of this node. */
-  get told (): { readonly mayMerge?: true } {
+  get heartbeatFields (): { readonly mayMerge?: true } {
     return this.#consent.isGiven ? { mayMerge: true } : {}
   }
 

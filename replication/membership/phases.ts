@@ -210,7 +210,7 @@ export function isReadHere (phase: Phase | undefined): boolean {
   return phase === 'ready'
 }
 
-/** The phases of a hand-over. A stale group may be handed over too (HeldGroups.isGoing). */
+/** The phases of a hand-over. A stale group may be handed over too (HeldGroups.isHandingOver). */
 export function isLeavingOrStray (phase: Phase | undefined): boolean {
   return phase === 'leaving' || phase === 'stray'
 }

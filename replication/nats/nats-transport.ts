@@ -761,7 +761,7 @@ class NatsTransport implements Transport, NatsAccess {
       this.#flushes.lost(notConfirmed(this.#options.name))
     }
     // A program that closes its own connection has not lost it.
-    if (this.#leaving === undefined) this.#listeners.tell(up)
+    if (this.#leaving === undefined) this.#listeners.emit(up)
   }
 
   /**

@@ -321,7 +321,7 @@ export class PeerClient {
   }
 
   /** The latest known incarnation of a peer. @throws UnavailableError if it has left */
-  life (peer: string): NodeIncarnation {
+  incarnationOf (peer: string): NodeIncarnation {
     const incarnation = this.#context.membership.members.get(peer)?.incarnation
     if (incarnation === undefined) throw new UnavailableError(`${peer} has left the cluster`)
     return { id: peer, incarnation }
@@ -434,7 +434,7 @@ export class Coverage {
    */
   async vectors (peer: string, shards: readonly number[]): Promise<Map<number, StateVector>> {
     const { limits } = this.#context
-    const answer = await this.#client.ask(this.#client.life(peer), 'vectors', {
+    const answer = await this.#client.ask(this.#client.incarnationOf(peer), 'vectors', {
       shards: [...shards]
     })
     return new Map(answer.map(([shard, sv]) => [shard, decodeStateVector(sv, limits)]))
@@ -465,7 +465,7 @@ export class Coverage {
    */
   async lacking (peer: string, { history, vectors, cursors }: GroupContent): Promise<number[]> {
     const { limits, self, topology } = this.#context
-    const asked = this.#client.life(peer)
+    const asked = this.#client.incarnationOf(peer)
     const lacking = new Set<number>()
     // Shards and cursors count against the same request limit.
     for (const page of splitIntoRequests([...vectors, ...cursors], limits)) {

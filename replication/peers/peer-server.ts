@@ -116,7 +116,7 @@ async function factsOf (
   await eachSketch(context, parts, groups, (sketch, group, place) => {
     onSketch(sketch)
     const sequence = parts.outbox.sequence(group)
-    facts[place] = { sequence, isProven: isInSync(parts.held.phase(group)) }
+    facts[place] = { sequence, isInSync: isInSync(parts.held.phase(group)) }
   })
   return facts
 }
@@ -363,7 +363,7 @@ export class PeerServer {
     const { topology, limits } = this.#context
     const { shards, held } = this.#parts
     const group = topology.groupOf(shard)
-    return held.phase(group) === 'ready' && !held.isParting(group) &&
+    return held.phase(group) === 'ready' && !held.isAboutToDrop(group) &&
       shards.hasSeen(shard, decodeStateVector(sv, limits))
   }
 }

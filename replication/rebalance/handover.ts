@@ -62,20 +62,20 @@ export class HandOver {
     const { ports: { timers }, timing } = this.#context
     const owners = this.#owners(group)?.join()
     if (!this.#isRosterSaved(group, owners) || !await this.#ownersHaveAll(group)) return
-    held.part(group, true)
+    held.setAboutToDrop(group, true)
     try {
       flush() // before anything that follows is sent to the owners
       // Deletes that other replicas have taken are in flight, and may remove what was counted here.
       await pause(timers, flushedMs(timing))
       if (
-        await this.#ownersHaveAll(group) && held.isGoing(group) && !blocksHandOver(group) &&
+        await this.#ownersHaveAll(group) && held.isHandingOver(group) && !blocksHandOver(group) &&
         this.#owners(group)?.join() === owners
       ) {
         this.#seen.delete(group)
         giveUp()
       }
     } finally {
-      held.part(group, false)
+      held.setAboutToDrop(group, false)
     }
   }
 
@@ -190,9 +190,9 @@ export class LeavingGroups {
   #nextGroups (fetched: ReadonlySet<number>): number[] {
     const { held } = this.#parts
     if (this.#keepsAll) return []
-    const going = held.all.filter(group => held.isGoing(group) && !fetched.has(group))
-    const nextGroups = [...going.filter(group => group > this.#lastChecked),
-      ...going.filter(group => group <= this.#lastChecked)]
+    const handingOver = held.all.filter(group => held.isHandingOver(group) && !fetched.has(group))
+    const nextGroups = [...handingOver.filter(group => group > this.#lastChecked),
+      ...handingOver.filter(group => group <= this.#lastChecked)]
     return nextGroups.slice(0, this.#limits.maxHandOversPerStep)
   }
 }

@@ -72,7 +72,7 @@ export class MemberWatch {
     }
     if (this.#state !== 'running') return
     // The peer may now be ready, or ahead of this node, so this process may read from it next.
-    if (wasAway || held.all.some(group => held.isGoing(group))) flush()
+    if (wasAway || held.all.some(group => held.isHandingOver(group))) flush()
     if (peers.cacheOf(member) === undefined) {
       if (joined) {
         this.#reportConflict(member)

@@ -54,13 +54,13 @@ interface ReplicaProgress {
 
 export class RecoveredState {
   readonly #context: CacheContext
-  readonly #client: Pick<PeerClient, 'ask' | 'life'>
+  readonly #client: Pick<PeerClient, 'ask' | 'incarnationOf'>
   readonly #roundTrips: Pick<SketchRoundTrips, 'compare'>
   readonly #groups = new Map<number, RecoveredGroup>()
 
   constructor (
     context: CacheContext,
-    client: Pick<PeerClient, 'ask' | 'life'>,
+    client: Pick<PeerClient, 'ask' | 'incarnationOf'>,
     roundTrips: Pick<SketchRoundTrips, 'compare'>
   ) {
     this.#context = context
@@ -125,7 +125,7 @@ export class RecoveredState {
    * @throws UnavailableError if the replica has left; whatever PeerClient.ask throws
    */
   async takenBy (replica: string, groups: readonly number[]): Promise<number[]> {
-    const asked = this.#client.life(replica)
+    const asked = this.#client.incarnationOf(replica)
     const recovered = groups.flatMap(group => this.#groups.get(group) ?? [])
     const newlyAsked = groups.filter(number => {
       const group = this.#groups.get(number)

@@ -349,7 +349,9 @@ export class RosterWatch {
    */
   async learn (peer: string): Promise<void> {
     const { roster, client } = this.#parts
-    if (roster.learn(await client.ask(client.life(peer), 'roster', {}), peer)) this.#saveSoon()
+    if (roster.learn(await client.ask(client.incarnationOf(peer), 'roster', {}), peer)) {
+      this.#saveSoon()
+    }
     this.#age()
   }
 

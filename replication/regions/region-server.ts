@@ -362,7 +362,7 @@ export class ForwarderElection {
   forwards (group: number): boolean {
     const isChosen = isFirstOwner(this.context, this.parts, group, this.#canStore) ||
       this.#standsIn(group)
-    return isChosen && !this.parts.held.isParting(group)
+    return isChosen && !this.parts.held.isAboutToDrop(group)
   }
 
   /**

@@ -197,7 +197,7 @@ interface FetchResult {
   /** Groups that were skipped, in whole or in part, because they went back to their owners. */
   readonly givenBack: Set<number>
   /** Groups in which the peer was not in sync when it replied. */
-  readonly unproven: Set<number>
+  readonly notInSync: Set<number>
   /**
    * Groups in which the peer may still have deleted records. It is asked to fetch from here first.
    */
@@ -255,7 +255,7 @@ class DiffFetch {
     const { client, roundTrips, counters, shards, held, rest, transfers, persister } = this.#parts
     const { topology, limits } = this.#context
     const failed = new Set<number>()
-    const unproven = new Set<number>()
+    const notInSync = new Set<number>()
     const below: number[] = []
     const isDue = (shard: number): boolean => !rest.isShardInBackoff(peer.id, shard)
     const refused = new Set(
@@ -309,7 +309,7 @@ class DiffFetch {
         if (postponed && size > client.promptBytesAt(peer)) postponed.add(topology.groupOf(shard))
         else large.add(shard, Math.max(size, capacityBytes))
       }
-      for (const group of now.unproven) unproven.add(group)
+      for (const group of now.unproven) notInSync.add(group)
       for (const { update } of diffs) bytes += update.length
       for (const { shard } of diffs) {
         unmerged.add(shard)
@@ -323,7 +323,7 @@ class DiffFetch {
       const group = topology.groupOf(shard)
       blockBytes = 0
       const onAnswer = async (answer: ShardBlocks): Promise<void> => {
-        if (!answer.isProven) unproven.add(group)
+        if (!answer.isProven) notInSync.add(group)
         const size = BYTES_OF.blocks(answer)
         bytes += size
         blockBytes += size
@@ -378,7 +378,7 @@ class DiffFetch {
     for (const shard of [...waiting, ...large.all]) failed.add(topology.groupOf(shard))
     await this.#offer(peer, below)
     const groupsBelow = new Set(below.map(shard => topology.groupOf(shard)))
-    return { bytes, failed, refused, givenBack, unproven, below: groupsBelow, failure }
+    return { bytes, failed, refused, givenBack, notInSync, below: groupsBelow, failure }
   }
 
   /**
@@ -540,7 +540,7 @@ export class Exchange {
   ): Promise<number> {
     const { cache, limits, topology, onEvent } = this.#context
     const { client, shards, inbox, rest, named, roundTrips, counters } = this.#parts
-    const [asked, { history }] = [client.life(peer), topology]
+    const [asked, { history }] = [client.incarnationOf(peer), topology]
     let [repaired, bytes] = [0, 0]
     let failure: Error | undefined
     let open: readonly number[] = groups.filter(group => !rest.isGroupInBackoff(peer, group))
@@ -554,7 +554,7 @@ export class Exchange {
       const came = wanted.length === found.shards.length ? found.diffs : undefined
       const gains: FetchTotals = { merged: [], entryBytes: 0 }
       const causeIn = (shard: number) => causes.get(topology.groupOf(shard)) ?? 'no-gap'
-      const { failed, refused, givenBack, unproven, below, ...outcome } = await this.progress
+      const { failed, refused, givenBack, notInSync, below, ...outcome } = await this.progress
         .during(left => this.#diffs.fetch({ peer: asked, wanted, came, left, gains, postponed }))
         .finally(() => counters.round(peer, groupedBy(gains.merged, causeIn), gains.entryBytes))
       assertHistory(topology, history)
@@ -564,7 +564,7 @@ export class Exchange {
       repaired += gains.merged.length
       bytes += outcome.bytes
       failure ??= outcome.failure
-      for (const [group, { sequence, isProven: wasInSync }] of found.facts) {
+      for (const [group, { sequence, isInSync: wasInSync }] of found.facts) {
         if (isLeft(group)) continue
         if (failed.has(group)) rest.failed(peer, group)
         else if (refused.has(group)) rest.begin(peer, group)
@@ -575,7 +575,7 @@ export class Exchange {
         if (wasInSync) {
           this.transfers.broken.forget(({ shard }) => topology.groupOf(shard) === group)
         }
-        fetched(group, wasInSync && !unproven.has(group))
+        fetched(group, wasInSync && !notInSync.has(group))
       }
     }
     if (repaired > 0) onEvent({ type: 'digest-repaired', cache, node: peer, shards: repaired })

@@ -167,7 +167,7 @@ export class RepairScheduler {
    * A writer at this peer has waited a long time for this node to get missing batches of the group.
    */
   overdue (peer: string, group: number): void {
-    this.#urgency.overdue(this.#parts.client.life(peer), group)
+    this.#urgency.overdue(this.#parts.client.incarnationOf(peer), group)
   }
 
   /**
@@ -356,7 +356,7 @@ export class RepairScheduler {
     const groups = [...work.missing]
     work.missing.clear()
     if (!membership.members.has(peer)) return
-    const incarnation = client.life(peer)
+    const incarnation = client.incarnationOf(peer)
     const buffered = groups.filter(group => inbox.hasBuffered(peer, incarnation.incarnation, group))
     while (buffered.length > 0 && !this.#closed) {
       await timeSlicerOf(ports).runWithPriority(() => this.#mergeSome(incarnation, buffered))

@@ -115,7 +115,7 @@ export class Salvage {
       }
       this.#shard = shard // set before asking, so that of two nodes at least one sees the other
       for (const peer of this.#allReplicasOrThrow(group)) {
-        if (await client.ask(client.life(peer), 'salvages', { shard })) {
+        if (await client.ask(client.incarnationOf(peer), 'salvages', { shard })) {
           return refusal(`${peer} is salvaging it too. Try again on one node only`)
         }
         await exchange.exchange(peer, [group], () => fetched.add(peer))
@@ -145,7 +145,7 @@ export class Salvage {
     const known = encodeStateVector(shards.known(shard))
     const endMs = clock.monotonicMs() + timing.requestTimeoutMs
     while (!this.#closed && clock.monotonicMs() < endMs) {
-      const { lacking } = await client.ask(client.life(peer), 'takes', {
+      const { lacking } = await client.ask(client.incarnationOf(peer), 'takes', {
         from: self.id,
         shards: [[shard, known]]
       })

@@ -218,7 +218,7 @@ class InProcessConnection implements Transport {
     if (this.#state === 'closed' || connected === this.connected) return
     this.#state = connected ? 'up' : 'down'
     if (!connected) this.losses++
-    this.#listeners.tell(connected)
+    this.#listeners.emit(connected)
   }
 
   /** Ends the connection as if its process had died: it neither flushes nor calls a listener. */

@@ -287,7 +287,7 @@ export class ConnectionListeners {
     }
   }
 
-  tell (connected: boolean): void {
+  emit (connected: boolean): void {
     for (const listener of [...this.#listeners]) {
       if (!this.#listeners.has(listener)) continue // an earlier listener has closed it
       try {

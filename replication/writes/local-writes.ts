@@ -164,7 +164,7 @@ export class LocalWrites {
     const { cache, topology, self } = this.#context
     const { held } = this.#parts
     const group = topology.groupOf(shard)
-    if (this.#closed || !held.has(group) || held.isParting(group)) {
+    if (this.#closed || !held.has(group) || held.isAboutToDrop(group)) {
       throw new UnavailableError(
         `${self.id} has no replica of placement group ${group} of ${cache}`
       )
@@ -217,7 +217,7 @@ export class LocalWrites {
     const { self, topology } = this.#context
     if (this.#closed) throw new UnavailableError(`${self.id} is closing`)
     const group = topology.groupOf(shard)
-    if (this.#parts.held.isParting(group)) {
+    if (this.#parts.held.isAboutToDrop(group)) {
       throw new UnavailableError(
         `${self.id} is handing placement group ${group} over to another node`
       )

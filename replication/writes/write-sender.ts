@@ -308,7 +308,7 @@ interface Planned {
  * Writes that have been sent and in flight for this long stop counting toward maxWriteBytesAhead.
  * The replica has them by then, and is waiting for its peers.
  */
-const SEND_ROOM_MS = 500
+const CAPACITY_RELEASE_MS = 500
 /**
  * The longest that writes linger behind unanswered batches, which may be waiting for other
  * reasons.
@@ -532,7 +532,7 @@ export class WriteSender {
       this.#bytesAhead -= bytes
       this.#plan()
     }
-    const timer = timers.after(SEND_ROOM_MS, () => {
+    const timer = timers.after(CAPACITY_RELEASE_MS, () => {
       // If the connection is lost, so is everything that was queued on it.
       void transport.flush().then(free, free)
     })

@@ -132,7 +132,7 @@ export const decoders: readonly Decoder[] = [
     name: 'the answer of a round',
     sample: random =>
       encodeRoundAnswer({
-        facts: [null, { sequence: near(random, 300), isProven: true }],
+        facts: [null, { sequence: near(random, 300), isInSync: true }],
         finding: random.pick<RoundResult>([
           { kind: 'same' },
           { kind: 'one', shard: 5, update: Uint8Array.of(1, 2, 3) },

@@ -195,7 +195,7 @@ export function replicasOf (
       isKnown,
       isDeleted: isKnown && fields === undefined,
       answers: isInSync(phase),
-      operates: isInSync(phase) && !replicator.held.isParting(group),
+      operates: isInSync(phase) && !replicator.held.isAboutToDrop(group),
       isFetching: phase === 'syncing'
     }]
   })

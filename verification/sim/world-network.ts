@@ -149,7 +149,7 @@ class SimConnection implements Transport {
       () => {
         this.state = 'down'
         this.#failFlushes()
-        this.#process.enter(() => this.#listeners.tell(false))
+        this.#process.enter(() => this.#listeners.emit(false))
         this.#next = this.#network.scheduler.after(
           downMs,
           `${this.machine} reconnects`,
@@ -165,14 +165,14 @@ class SimConnection implements Transport {
     this.#next?.cancel()
     if (this.state === 'broken') {
       this.#failFlushes()
-      this.#process.enter(() => this.#listeners.tell(false))
+      this.#process.enter(() => this.#listeners.emit(false))
     }
     this.#restore()
   }
 
   #restore (): void {
     this.state = 'up'
-    this.#process.enter(() => this.#listeners.tell(true))
+    this.#process.enter(() => this.#listeners.emit(true))
   }
 
   #failFlushes (): void {

@@ -26,7 +26,7 @@ export function cells (): void {
     | 'check'
     | 'make'
     | 'read'
-    | 'isMute'
+    | 'onlyHides'
     | 'staysUntil'
     | 'isThere'
     | 'partOf'
@@ -52,8 +52,8 @@ export function cells (): void {
   whole(without('make'))
   // @ts-expect-error without read it has no value
   whole(without('read'))
-  // @ts-expect-error without isMute it cannot be told when its field states may be dropped
-  whole(without('isMute'))
+  // @ts-expect-error without onlyHides it cannot be told when its field states may be dropped
+  whole(without('onlyHides'))
   // @ts-expect-error without staysUntil a field state may be dropped that is still needed
   whole(without('staysUntil'))
   // @ts-expect-error without isThere each write would have to read the field

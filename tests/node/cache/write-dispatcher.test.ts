@@ -44,7 +44,7 @@ function dispatcherOn (
     slicer: { giveWay: () => Promise.resolve() },
     router: { shape: SHAPE, topology: new Topology(SHAPE), replicas: () => replicas, here: 'here' },
     local: {
-      held: { phase: () => phase, isParting: () => false },
+      held: { phase: () => phase, isAboutToDrop: () => false },
       writes: {
         together: (takeAll: () => void) => takeAll(),
         takes: (_: number, write: Write) => acceptsWrite(phase, write, 0),

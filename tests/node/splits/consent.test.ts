@@ -26,7 +26,10 @@ test('a store that has consented to a merge begins no split in its place (SPEC R
   const { cluster, start, split, merge } = await splitCluster(t)
   await split(2 * FIRST)
   splitsAt(cluster, 'a').merge(FIRST)
-  await cluster.time.until(() => splitsAt(cluster, 'b').told.mayMerge === true, 'b to consent')
+  await cluster.time.until(
+    () => splitsAt(cluster, 'b').heartbeatFields.mayMerge === true,
+    'b to consent'
+  )
   // Nothing tells b whether a has merged.
   for (const name of ['a', 'b']) cluster.kill(name)
   await start('b')
@@ -40,8 +43,8 @@ test('a store that has consented to a merge begins no split in its place (SPEC R
 test('a merge without the consent of a node is not made, and says so (SPEC R65)', async t => {
   const { cluster, client, split } = await splitCluster(t)
   await split(2 * FIRST)
-  Object.defineProperty(splitsAt(cluster, 'b'), 'told', { value: {} })
-  Object.defineProperty(splitsAt(cluster, 'a'), 'told', { value: {} })
+  Object.defineProperty(splitsAt(cluster, 'b'), 'heartbeatFields', { value: {} })
+  Object.defineProperty(splitsAt(cluster, 'a'), 'heartbeatFields', { value: {} })
   const merging = client.merge(CACHE, FIRST, { timeoutMs: 2000 })
   await t.throwsAsync(cluster.time.wait(merging), { code: 'TIMEOUT', message: /merge has started/ })
   t.is(cluster.eventsOf('shards-changed').length, 2)

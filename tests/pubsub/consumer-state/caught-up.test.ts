@@ -16,7 +16,7 @@ test('a member is not caught up while an assignment waits for its next batch (SP
     }
   })
   const readToTheEnd = (slices: readonly number[]): void =>
-    caughtUp.note([], { proven: share.shardsOf(slices), unproven: [] })
+    caughtUp.note([], { inSync: share.shardsOf(slices), notInSync: [] })
   share.assigned([[0, 1]])
   readToTheEnd(share.apply().gained)
   share.isStable = share.assigned([[0, 1], [1, 2]])
@@ -30,12 +30,12 @@ test('many shards of an unproven replica are not all asked for at each hint (SPE
   let nowMs = 0
   const ports = { clock: { monotonicMs: () => nowMs } }
   const context = { limits, pace: () => pace, ports } as unknown as ConsumerContext
-  const unproven = Array.from({ length: MAX_UNSURE_AT_HINT + 1 }, (_, shard) => shard)
-  const caughtUp = new CaughtUp({ shardCount: unproven.length, share: undefined })
+  const notInSync = Array.from({ length: MAX_UNSURE_AT_HINT + 1 }, (_, shard) => shard)
+  const caughtUp = new CaughtUp({ shardCount: notInSync.length, share: undefined })
   const asked = [0, 1, hintCheckIntervalMs(pace)].map(atMs => {
     nowMs = atMs
-    caughtUp.note([], { proven: [], unproven })
+    caughtUp.note([], { inSync: [], notInSync })
     return caughtUp.takeUnsure(context)
   })
-  t.deepEqual(asked, [unproven, [], unproven])
+  t.deepEqual(asked, [notInSync, [], notInSync])
 })

@@ -106,7 +106,7 @@ const page = (shard: number, parts: Partial<PollPage> = {}): PollPage => ({
 const whole = (parts: Partial<PollPage> = {}): PollPage[] =>
   [0, 1, 2, 3].map(shard => page(shard, parts))
 
-const ends = (...proven: number[]) => ({ proven, unproven: [] })
+const ends = (...inSync: number[]) => ({ inSync, notInSync: [] })
 
 const STALLED = { changes: [], resets: [], ends: ends(), hasSkipped: false, isStalled: true }
 

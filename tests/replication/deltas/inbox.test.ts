@@ -24,7 +24,7 @@ function open (
   const inbox = new Inbox(
     { cache: 'prices', limits, onEvent: () => {} },
     {
-      held: { has: group => group === 0, isParting: () => false },
+      held: { has: group => group === 0, isAboutToDrop: () => false },
       traces: { keep: () => {} },
       shards: {
         topology,

@@ -64,7 +64,7 @@ test('a group is dropped only after a hand-over', t => {
     t.is(nextState({ phase }, 'handed-over').phase, phase)
   }
   t.is(follow('owned', 'handed-over').at(-1), 'syncing')
-  // It is handed over only where other nodes own it (HeldGroups.isGoing).
+  // It is handed over only where other nodes own it (HeldGroups.isHandingOver).
   t.is(follow('owned', 'synced', 'cut-off', 'handed-over').at(-1), 'dropped')
 })
 

@@ -120,7 +120,7 @@ test('a group does not wait for what the store has lost since its start (SPEC R2
   } as unknown as CacheContext
   let theirs: StateVector = new Map()
   const client = {
-    life: (id: string) => ({ id, incarnation: 1 }),
+    incarnationOf: (id: string) => ({ id, incarnation: 1 }),
     ask: async (_: unknown, __: string, { shards }: SentRequest<'takes'>) => ({
       lacking: shards.filter(([, known]) => !covers(theirs, decodeStateVector(known, limits)))
         .map(([shard]) => shard),

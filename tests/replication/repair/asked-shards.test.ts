@@ -50,7 +50,7 @@ function fetcher (phase: string | undefined, horizonOfPeers?: Horizon) {
   const exchange = scriptedExchange(context as unknown as CacheContext, {
     persister: { unstoredBytes: 0 },
     client: {
-      life: (id: string) => ({ id, incarnation: 7 }),
+      incarnationOf: (id: string) => ({ id, incarnation: 7 }),
       replyBytesFor: () => limits.maxDiffReplyBytes
     },
     roundTrips: {

@@ -38,7 +38,7 @@ test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)
   const exchange: Exchange = scriptedExchange(contextOf(), {
     persister,
     client: {
-      life: (id: string) => ({ id, incarnation: 7 }),
+      incarnationOf: (id: string) => ({ id, incarnation: 7 }),
       replyBytesFor: () => limits.maxDiffReplyBytes
     },
     roundTrips: {
@@ -83,7 +83,7 @@ async function merging (bytes: number, retired: Array<[life: number, end: number
   const exchange: Exchange = scriptedExchange(contextOf(), {
     persister,
     client: {
-      life: (id: string) => ({ id, incarnation: 7 }),
+      incarnationOf: (id: string) => ({ id, incarnation: 7 }),
       replyBytesFor: () => limits.maxDiffReplyBytes
     },
     roundTrips: {
@@ -170,7 +170,7 @@ async function fetchAll (answer: object, blocks: object | null = null) {
   }, {
     persister,
     client: {
-      life: (id: string) => ({ id, incarnation: 7 }),
+      incarnationOf: (id: string) => ({ id, incarnation: 7 }),
       replyBytesFor: () => limits.maxDiffReplyBytes,
       ask: async () => blocks
     },

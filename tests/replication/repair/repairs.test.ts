@@ -32,7 +32,7 @@ async function repairing (
     onEvent: ({ type }: ReplicationEvent) => events.push(type)
   } as unknown as CacheContext, {
     client: {
-      life: (id: string) => ({ id, incarnation: 7 }),
+      incarnationOf: (id: string) => ({ id, incarnation: 7 }),
       ask: async () => {
         throw error
       }
@@ -96,7 +96,7 @@ async function mergedByTurn (bytes: number): Promise<number[]> {
     membership: { members: new Map([['b', {}]]) }
   } as unknown as CacheContext, {
     held: { phase: () => 'ready' },
-    client: { life: (id: string) => ({ id, incarnation: 7 }) },
+    client: { incarnationOf: (id: string) => ({ id, incarnation: 7 }) },
     inbox: {
       applied: () => undefined,
       hasBuffered: () => true,

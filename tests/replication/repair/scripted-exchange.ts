@@ -13,6 +13,6 @@ export function scriptedExchange (context: CacheContext, parts: ExchangeParts): 
 
 /** A round in which the peer is in sync in these placement groups, and these shards differ. */
 export function roundOf (groups: readonly number[], shards: readonly number[]): RoundComparison {
-  const facts = new Map(groups.map(group => [group, { sequence: 5, isProven: true }]))
+  const facts = new Map(groups.map(group => [group, { sequence: 5, isInSync: true }]))
   return { facts, shards, unlike: shards, left: [] }
 }

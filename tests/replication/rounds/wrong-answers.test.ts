@@ -88,5 +88,5 @@ test('a peer that loses entries as it reads them does not vouch for them (SPEC R
   const q = encodeRoundRequest({ groups: [0], first, probes: null, had: null, wantsValues: false })
   const to = cluster.node('a').status().incarnation
   const answer = await cluster.time.wait(peerServer.answer({ op: 'round', cache: CACHE, to, q }))
-  t.like(decodeRoundAnswer(answer as Uint8Array).facts, [{ isProven: false }])
+  t.like(decodeRoundAnswer(answer as Uint8Array).facts, [{ isInSync: false }])
 })
