@@ -1,4 +1,4 @@
-# An image of the command `millpond`, made of the tarball that `npm pack` writes: docs/operations.md.
+# An image of the command `millpond`, made of the tarball that `npm pack` writes: docs/containers.md.
 # No engine has built it yet. tests/package/installed.long.ts runs its steps without one.
 FROM node:26-bookworm-slim
 

@@ -43,6 +43,9 @@ const NEW_NATS = {
 }
 const NATS_CLI = { name: 'nats', program: 'nats', module: 'github.com/nats-io/natscli/nats@v0.5.1' }
 
+/** Debian has no Helm, and building it takes minutes. */
+const HELM = { name: 'helm', spec: 'kubernetes-helm=4' }
+
 function find (name) {
   const versions = existsSync(POSTGRES) ? readdirSync(POSTGRES) : []
   const extra = [...EXTRA_DIRECTORIES, ...versions.map(version => join(POSTGRES, version, 'bin'))]
@@ -99,6 +102,18 @@ function ensureBuilt ({ name, program, module }) {
   )
 }
 
+function ensureFromConda ({ name, spec }) {
+  const prefix = join(root, 'node_modules', '.cache', name)
+  const path = find(name + EXTENSION) ?? join(prefix, 'bin', name)
+  if (existsSync(path)) return path
+  console.log(`== ${name}: micromamba create ${spec}`)
+  const done = spawnSync('micromamba', ['create', '-yq', '-p', prefix, '-c', 'conda-forge', spec], {
+    stdio: ['ignore', 'inherit', 'inherit']
+  })
+  if (done.status === 0) return path
+  throw new Error(`micromamba is missing, or could not install ${spec}. Put ${name} on the PATH.`)
+}
+
 /**
  * @returns {string} the path of the program
  * @throws an Error whose message is one line that says how to get it, when there is none to be had
@@ -106,6 +121,7 @@ function ensureBuilt ({ name, program, module }) {
 function ensureServer (name) {
   const built = [NEW_NATS, NATS_CLI].find(it => it.name === name)
   if (built !== undefined) return ensureBuilt(built)
+  if (name === HELM.name) return ensureFromConda(HELM)
   let path = find(name + EXTENSION)
   if (path === undefined) {
     const debian = PACKAGES[name] ?? name

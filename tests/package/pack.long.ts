@@ -58,7 +58,7 @@ test.serial('it contains the product and its documents, and neither sources nor 
   }
   t.true(files.some(path => path.startsWith('docs/')))
   const stray = files.filter(path =>
-    !/^(?:dist|docs)\/|^examples\/(?:\w+\/)?[^/]+\.ts$/.test(path) &&
+    !/^(?:dist|docs|deploy)\/|^examples\/(?:\w+\/)?[^/]+\.ts$/.test(path) &&
     !DOCUMENTS.has(path) && path !== 'package.json'
   )
   t.deepEqual(stray, [])
