@@ -170,7 +170,9 @@ class LossWatch {
   /** @returns a description of the first loss that was declared too early */
   prematureLoss (machines: Machines, lost: readonly string[]): string | undefined {
     for (const name of lost) {
-      if (machines.byName.get(name)?.starts !== 1 || machines.doubled.has(name)) continue
+      const machine = machines.byName.get(name)
+      if (machine?.starts !== 1 || machines.doubled.has(name)) continue
+      if (machine instanceof NodeMachine && machine.isDamageAccepted) continue
       const ms = this.#longestMs.get(name) ?? 0
       if (ms >= this.#lostAfterMs * SEEN_SHARE) continue
       return `the store of ${name}, which no node has missed for more than about ${ms} ms`

@@ -168,6 +168,8 @@ const RESTART_MS = 400
 const MAX_REFUSALS = 8
 
 export class NodeMachine extends Machine {
+  /** Whether the operator has accepted the loss of damaged records in its store. */
+  isDamageAccepted = false
   node: MillpondNode | undefined
   readonly disks: ReadonlyMap<string, SimDisk>
   newClusterSinceMs = -1
@@ -653,6 +655,7 @@ export function giveUpDestroyed (nodes: readonly NodeMachine[]): void {
           .map(({ id }) => id),
         ...roster.damagedAt(group)
       ])
+      for (const node of nodes) node.isDamageAccepted ||= named.includes(node.nodeName)
       for (const store of new Set(named)) process?.enter(() => void replicator.giveUpStore(store))
     }
   }
