@@ -481,12 +481,12 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
         RequestServer.prototype,
         'answer',
         original =>
-          function (this: RequestServer, value: unknown): ReturnType<RequestServer['answer']> {
-            const reply = original.call(this, value)
+          function (this: RequestServer, value, isLocal): ReturnType<RequestServer['answer']> {
+            const reply = original.call(this, value, isLocal)
             const parsed = v.safeParse(Request, value)
-            return parsed.success && parsed.output.op === 'poll'
-              ? (reply as PollPage[]).map(skipOne)
-              : reply
+            if (!parsed.success || parsed.output.op !== 'poll') return reply
+            const skip = (pages: unknown): PollPage[] => (pages as PollPage[]).map(skipOne)
+            return reply instanceof Promise ? reply.then(skip) : skip(reply)
           }
       )
   },
