@@ -32,6 +32,8 @@ const pages = new Map([
   ...documents.map(path => [path, read(path)]),
   ...examples.map(path => [path, `# ${path}\n\n~~~~ts\n${read(path)}~~~~\n`]),
   ['Dockerfile', `# Dockerfile\n\n~~~~docker\n${read('Dockerfile')}~~~~\n`],
+  ...['deploy/compose.yaml', 'deploy/helm/values.yaml']
+    .map(path => [path, `# ${path}\n\n~~~~yaml\n${read(path)}~~~~\n`]),
   ['examples/pipeline', listOf('examples/pipeline')]
 ])
 
