@@ -1,69 +1,63 @@
 /** Readers of shards that are in the store only (SPEC S5). */
-import test from 'ava'
-import { limits } from '../../../../engine/limits.js'
+import test, { type ExecutionContext } from 'ava'
 import { decodeCursor, encodeCursor } from '../../../../engine/cursor.js'
-import { queryPage, getRecords, scanShard } from '../../../../pubsub/server/reads.js'
-import { poll } from '../../../../pubsub/server/poll.js'
-import type { Replicator } from '../../../../replication/replicator.js'
-import { ColdShardError } from '../../../../storage/residency.js'
-import { cool, withoutWaiting } from '../../../support/cold-shard.js'
-import { openShardSet } from '../../../support/open-shard-set.js'
+import { limits } from '../../../../engine/limits.js'
 import { decodeChanges } from '../../../../pubsub/protocol/codecs.js'
+import type { PollPage } from '../../../../pubsub/protocol/requests.js'
+import { ColdCluster } from '../../../storage/spilling/cold-cluster.js'
+import { askerOf } from '../../../support/client-requests.js'
+import { CACHE as cache } from '../../../support/cluster.js'
 
-const cache = 'prices'
 const shape = { shards: 1, groups: 1 }
 
-function open () {
-  const { shards, put } = openShardSet(1, { ...shape, indexes: { n: 'equality' } })
-  for (let i = 0; i < 5; i++) put(`k${i}`, { n: i })
-  shards.flush()
-  const replicator = {
-    cache,
-    shards,
-    topology: shards.topology,
-    held: { has: () => true, phase: () => 'ready' }
-  } as unknown as Replicator
-  const pollFrom = (cursor: Uint8Array | null) => {
-    const [page] = withoutWaiting(poll)(
-      replicator,
-      { cache, shape, shards: [[0, cursor]], limit: 100 },
-      limits
-    )
-    if (page === undefined) throw new Error('no page')
-    return page
+/** A node with five records in a cold shard. */
+async function open (t: ExecutionContext) {
+  const cluster = new ColdCluster(t)
+  const caches = { [cache]: { ...shape, replicas: 1, indexes: { n: 'equality' } } } as const
+  await cluster.up('a', 1024, { caches })
+  await cluster.load(5)
+  await cluster.cool()
+  const ask = askerOf(cluster, 'a')
+  const pollFrom = async (cursor: Uint8Array | null): Promise<PollPage> => {
+    const pages = ask('poll', { cache, shape, shards: [[0, cursor]], limit: 100 })
+    return (await cluster.time.wait(pages))[0] as PollPage
   }
-  return { shards, replicator, pollFrom }
+  return { cluster, ask, pollFrom }
 }
 
-test('a reader that has read a cold shard to its end is told so from its row (SPEC S5)', t => {
-  const { shards, pollFrom } = open()
-  const { cursor } = pollFrom(null)
-  const again = pollFrom(cursor)
-  t.deepEqual(decodeChanges(again.changes, 0, limits), [])
-  cool(shards, 0)
-  t.deepEqual(pollFrom(cursor), again)
+test('a reader at the end of a cold shard is told so without a disk read (SPEC S5)', async t => {
+  const { cluster, pollFrom } = await open(t)
+  const { cursor } = await pollFrom(null)
+  await cluster.cool()
+  const again = await pollFrom(cursor)
+  t.like(again, { behind: false, reset: false, more: false })
+  t.deepEqual([again.cursor, decodeChanges(again.changes, 0, limits)], [cursor, []])
+  t.deepEqual(cluster.reads, [])
 })
 
-test('a reader that has seen more than a cold shard is told that it is behind (SPEC C2)', t => {
-  const { shards, pollFrom } = open()
-  const read = decodeCursor(pollFrom(null).cursor as Uint8Array, 0, limits)
-  cool(shards, 0)
-  t.true(pollFrom(encodeCursor({ ...read, readDependency: new Map([[9, 1]]) })).behind)
+test('a cold shard says that it is behind a reader that has seen more (SPEC C2)', async t => {
+  const { cluster, pollFrom } = await open(t)
+  const read = decodeCursor((await pollFrom(null)).cursor as Uint8Array, 0, limits)
+  await cluster.cool()
+  t.true((await pollFrom(encodeCursor({ ...read, readDependency: new Map([[9, 1]]) }))).behind)
+  t.deepEqual(cluster.reads, [])
 })
 
-test('reading records of a cold shard reads it back or fails by name (SPEC S5)', t => {
-  const { shards, replicator, pollFrom } = open()
-  cool(shards, 0)
-  const reads: Array<() => unknown> = [
-    () => pollFrom(null),
-    () => getRecords(replicator, { cache, keys: ['k1'] }, limits),
-    () => scanShard(replicator, { cache, shape, shard: 0, after: null, limit: 10 }, limits),
-    () =>
-      queryPage(
-        replicator,
-        { cache, shape, where: { n: 1 }, shards: [0], after: null, limit: 10 },
-        limits
-      )
+test('no read takes a cold shard that cannot be read for an empty one (SPEC S5)', async t => {
+  const { cluster, ask, pollFrom } = await open(t)
+  cluster.beforeRead = () => Promise.reject(new Error('the disk is broken'))
+  const page = { cache, shape, after: null, limit: 10 }
+  const reads: Array<() => Promise<unknown>> = [
+    () => ask('get', { cache, keys: ['k1'] }),
+    () => ask('scan', { ...page, shard: 0 }),
+    () => ask('find', { ...page, where: { n: 1 }, shards: [0] })
   ]
-  for (const read of reads) t.throws(read, { instanceOf: ColdShardError }, String(read))
+  for (const read of reads) {
+    const expected = {
+      code: 'UNAVAILABLE',
+      message: /shard 0 is not in memory, and cannot be read/
+    }
+    await t.throwsAsync(cluster.time.wait(read()), expected, String(read))
+  }
+  t.like(await pollFrom(null), { behind: true, unproven: true, cursor: null })
 })

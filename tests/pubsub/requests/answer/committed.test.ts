@@ -1,12 +1,8 @@
 /** The answer of a node to a commit: in which shards it did not count (SPEC C11). */
-import { setImmediate } from 'node:timers/promises'
-import test from 'ava'
+import test, { type ExecutionContext } from 'ava'
 import { encodeCursor, startOf, type Cursor } from '../../../../engine/cursor.js'
-import { limits } from '../../../../engine/limits.js'
-import { Topology } from '../../../../engine/topology/topology.js'
-import { commitCursors, committedCursors } from '../../../../pubsub/server/group-cursors.js'
-import type { Replicator } from '../../../../replication/replicator.js'
-import { CommittedCursors } from '../../../../storage/committed-cursors.js'
+import { askerOf } from '../../../support/client-requests.js'
+import { CACHE as cache, startCluster } from '../../../support/cluster.js'
 
 const at = (generation: number, clock: number): Cursor => {
   const seen = new Map(clock === 0 ? [] : [[7, clock]])
@@ -15,33 +11,16 @@ const at = (generation: number, clock: number): Cursor => {
 
 const shape = { shards: 2, groups: 1 }
 
-/** @param stored resolves when its store has the cursors */
-function replica (stored = Promise.resolve()): Replicator {
-  const cursors = new CommittedCursors({ limits, onMoved: () => {}, onEvent: () => {} })
-  const writes = {
-    startsStored: () => stored,
-    commitCursor: (_: number, group: string, cursor: Cursor) => cursors.commit(group, cursor)
-  }
-  return {
-    topology: new Topology(shape),
-    held: { has: () => true, phase: () => 'ready' },
-    shards: { cursors },
-    writes
-  } as unknown as Replicator
-}
-
-function committing (replicator = replica()) {
-  return (cursor: Cursor) =>
-    commitCursors(replicator, {
-      cache: 'prices',
-      shape,
-      consumerGroup: 'test',
-      cursors: [[1, encodeCursor(cursor)]]
-    }, limits)
+async function open (t: ExecutionContext) {
+  const cluster = await startCluster(t, ['a'], { ...shape, replicas: 1 })
+  const ask = askerOf(cluster, 'a')
+  const send = (cursor: Cursor) =>
+    ask('commit', { cache, shape, consumerGroup: 'test', cursors: [[1, encodeCursor(cursor)]] })
+  return { cluster, ask, send, commit: (cursor: Cursor) => cluster.time.wait(send(cursor)) }
 }
 
 test('a commit behind the start of another is told that it does not count', async t => {
-  const commit = committing()
+  const { commit } = await open(t)
   t.deepEqual(await commit(at(0, 5)), [])
   t.deepEqual(await commit(at(0, 3)), [], 'another one of the group was further on')
   t.deepEqual(await commit(at(1, 0)), [], 'a start takes its place')
@@ -50,7 +29,7 @@ test('a commit behind the start of another is told that it does not count', asyn
 })
 
 test('a start that does not take the place of the cursor there is told so', async t => {
-  const commit = committing()
+  const { commit } = await open(t)
   await commit(at(1, 2))
   t.deepEqual(await commit(at(1, 0)), [[1, 1, 'superseded']])
   t.deepEqual(await commit(at(2, 0)), [])
@@ -58,24 +37,22 @@ test('a start that does not take the place of the cursor there is told so', asyn
 })
 
 test('no answer reports a start before the store has it, and others do not wait', async t => {
-  let store = (): void => {}
-  const replicator = replica(new Promise(resolve => store = resolve))
-  const commit = committing(replicator)
-  const ask = (consumerGroup: string) =>
-    committedCursors(replicator, { cache: 'prices', shape, consumerGroup, groups: [0] }, limits)
+  const { cluster, ask, send } = await open(t)
+  cluster.commitMs = 200
+  const cursorsOf = (consumerGroup: string) =>
+    ask('cursors', { cache, shape, consumerGroup, groups: [0] })
   const answers = {
-    first: commit(at(1, 0)),
-    again: commit(at(1, 0)),
-    next: ask('test'),
-    other: ask('other')
+    first: send(at(1, 0)),
+    again: send(at(1, 0)),
+    next: cursorsOf('test'),
+    other: cursorsOf('other')
   }
   const answered: string[] = []
   const all = Object.entries(answers).map(async ([name, answer]) => {
     await answer
     answered.push(name)
   })
-  await setImmediate()
+  await cluster.time.advance(150)
   t.deepEqual(answered, ['other'])
-  store()
-  await Promise.all(all)
+  await cluster.time.wait(Promise.all(all))
 })

@@ -1,39 +1,38 @@
 /** Pages of a scan, as a node answers them. */
-import test from 'ava'
+import test, { type ExecutionContext } from 'ava'
 import { limitsWith } from '../../../../engine/limits.js'
 import { Topology } from '../../../../engine/topology/topology.js'
-import { scanShard } from '../../../../pubsub/server/reads.js'
 import { decodeRecords } from '../../../../pubsub/protocol/codecs.js'
-import type { ReadReply } from '../../../../pubsub/protocol/requests.js'
-import type { Replicator } from '../../../../replication/replicator.js'
-import { startCluster } from '../../../support/cluster.js'
-import { openShardSet } from '../../../support/open-shard-set.js'
-import type { KeyOrder } from '../../../../engine/query/key-order.js'
-import { finish } from '../../../../engine/time-slices.js'
-import { withoutWaiting } from '../../../support/cold-shard.js'
+import type { ReadReply, RequestBody } from '../../../../pubsub/protocol/requests.js'
+import { askerOf } from '../../../support/client-requests.js'
+import { CACHE, startCluster } from '../../../support/cluster.js'
 
-const cache = 'prices'
 const limits = limitsWith({ maxQueryCandidates: 10 })
 
-function replicaOf (shards: Replicator['shards']): Replicator {
-  const held = { has: () => true, phase: () => 'ready' }
-  return { cache, shards, topology: shards.topology, held } as unknown as Replicator
+/** A node that was given `keys`, and has deleted some of them since. */
+async function open (
+  t: ExecutionContext,
+  keys: readonly string[],
+  deleted: readonly string[],
+  options: { readonly shards: number, readonly limits: typeof limits }
+) {
+  const cluster = await startCluster(t, ['a'], { ...options, groups: 1, replicas: 1 })
+  const [{ time }, cache] = [cluster, cluster.cache('a')]
+  await time.wait(cache.putMany(keys.map(key => [key, { key }])))
+  await time.wait(Promise.all(deleted.map(key => cache.delete(key))))
+  const ask = askerOf(cluster, 'a')
+  const shape = { shards: options.shards, groups: 1 }
+  return (parts: Partial<RequestBody<'scan'>>) =>
+    time.wait(ask('scan', { cache: CACHE, shape, shard: 0, after: null, limit: 100, ...parts }))
 }
 
-test('a large shard is scanned in short pages, past any number of deletes (SPEC B6)', t => {
-  const { shards, put } = openShardSet(1, { shards: 1, groups: 1 })
+test('a large shard is scanned in short pages, past any number of deletes (SPEC B6)', async t => {
   const keys = Array.from({ length: 100 }, (_, i) => `k${100 + i}`)
-  for (const key of [...keys].reverse()) put(key, { key })
-  for (const key of keys.slice(20, 55)) put(key, null)
-  const replicator = replicaOf(shards)
+  const scan = await open(t, keys.toReversed(), keys.slice(20, 55), { shards: 1, limits })
   const found: string[] = []
   let after: string | null = null
   do {
-    const page: ReadReply<'scan'> = withoutWaiting(scanShard)(
-      replicator,
-      { cache, shape: shards.topology.shape, shard: 0, after, limit: 100 },
-      limits
-    )
+    const page: ReadReply<'scan'> = await scan({ after })
     const records = decodeRecords(page.records, 10, limits)
     t.true(records.length > 0, 'no page is empty')
     found.push(...records.map(({ key }) => key))
@@ -42,31 +41,17 @@ test('a large shard is scanned in short pages, past any number of deletes (SPEC 
   t.deepEqual(found, [...keys.slice(0, 20), ...keys.slice(55)])
 })
 
-test('a page of deleted records says where to go on (SPEC B12)', t => {
+test('a page of deleted records says where to go on (SPEC B12)', async t => {
+  const deleted = ['a', 'b', 'c', 'd', 'e']
   const few = limitsWith({ maxKeysPerPage: 2 })
-  const { shards, put } = openShardSet(1, { shards: 1, groups: 1, limits: few })
-  for (const key of 'abcdef') put(key, key === 'f' ? { key } : null)
-  finish((shards.open(0).keyOrder() as KeyOrder).filling())
-  const asked = { cache, shape: shards.topology.shape, shard: 0, after: null, limit: 100 }
-  t.like(withoutWaiting(scanShard)(replicaOf(shards), { ...asked, waitMs: 0 }, few), {
-    more: true,
-    next: 'b'
-  })
+  const scan = await open(t, [...deleted, 'f'], deleted, { shards: 1, limits: few })
+  t.like(await scan({ waitMs: 1000 }), { more: true, next: 'b' })
 })
 
-test('one page has the records of many small shards (SPEC B9)', t => {
-  const { shards, put } = openShardSet(1, { shards: 100, groups: 1 })
-  for (const key of 'abcde') put(key, { key })
-  const following = shards.topology.shardsOf(0).slice(1)
-  const asked = {
-    cache,
-    shape: shards.topology.shape,
-    shard: 0,
-    after: null,
-    limit: 100,
-    following
-  }
-  const { records, ...rest } = withoutWaiting(scanShard)(replicaOf(shards), asked, limits)
+test('one page has the records of many small shards (SPEC B9)', async t => {
+  const scan = await open(t, ['a', 'b', 'c', 'd', 'e'], [], { shards: 100, limits })
+  const following = Array.from({ length: 99 }, (_, i) => i + 1)
+  const { records, ...rest } = await scan({ following })
   t.is(decodeRecords(records, 10, limits).length, 5)
   t.deepEqual(rest, { more: false, followed: 99, next: null })
 })

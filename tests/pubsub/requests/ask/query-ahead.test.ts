@@ -1,5 +1,6 @@
 /** Queries over many placement groups on three nodes. Virtual time. */
 import test, { type ExecutionContext } from 'ava'
+import { ClientRequests } from '../../../support/client-requests.js'
 import { CACHE, Cluster } from '../../../support/cluster.js'
 
 const RECORDS = 600
@@ -10,25 +11,18 @@ async function open (t: ExecutionContext) {
   const caches = { [CACHE]: { shards: 64, groups: 32, indexes: { n: 'range' } } } as const
   await Promise.all(['a', 'b', 'c'].map(name => cluster.startNode(name, { caches })))
   await cluster.untilSettled()
-  const asked: string[] = []
-  cluster.onInside = ({ caches: { requests } }) => {
-    const ask = requests.ask.bind(requests)
-    requests.ask = (node, ...rest) => {
-      asked.push(node)
-      return ask(node, ...rest)
-    }
-  }
   const cache = await cluster.client('reader')
   await time.wait(cache.putMany(Array.from({ length: RECORDS }, (_, n) => [`k${n}`, { n }])))
   const below = async (lt: number, limit = RECORDS) =>
     (await time.wait(Array.fromAsync(cache.query({ n: { lt } }, { limit })))).map(it => it.key)
-  return { cluster, asked, below }
+  return { cluster, below }
 }
 
 test('a query with one match asks each node once, after the first placement group', async t => {
-  const { asked, below } = await open(t)
+  const { cluster, below } = await open(t)
+  const requests = new ClientRequests(cluster, 'reader')
   t.deepEqual(await below(1), ['k0'])
-  t.deepEqual(asked.slice(1).sort(), ['a', 'b', 'c'])
+  t.deepEqual(requests.of('find').slice(1).map(({ receiver }) => receiver).sort(), ['a', 'b', 'c'])
 })
 
 test('a query has the same order whatever its limit and matches (SPEC C9)', async t => {
