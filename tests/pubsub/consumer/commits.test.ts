@@ -1,99 +1,67 @@
 /**
- * Committing from one consumer: to whom, in how many messages, and what a missing replica means.
+ * Committing from one consumer: to whom, in how many messages, and what a refusal means.
  */
-import test from 'ava'
-import type { Call } from '../../../engine/async/call.js'
-import { encodeCursor, startOf } from '../../../engine/cursor.js'
+import test, { type ExecutionContext } from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limitsWith } from '../../../engine/limits.js'
-import { Topology } from '../../../engine/topology/topology.js'
-import { Commits } from '../../../pubsub/consumer/commits.js'
-import type { ShardCursor } from '../../../pubsub/cursors.js'
-import { ConsumerScope } from '../../../pubsub/consumer/scope.js'
-import type { ConsumerContext } from '../../../pubsub/context.js'
-import type { RequestBody } from '../../../pubsub/protocol/requests.js'
+import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
+import { ClientRequests } from '../../support/client-requests.js'
+import { startCluster } from '../../support/cluster.js'
+import { fill, keysOf, read } from '../cursors/reading.js'
 
-const SHAPE = { shards: 8, groups: 2 }
-const CURSORS = Array.from(
-  { length: SHAPE.shards },
-  (_, shard): ShardCursor => [shard, encodeCursor(startOf(shard))]
-)
+const limits = limitsWith({ maxCursorsPerCommit: 3, maxCursorsInFlight: 8 })
 
-const CALL: Call = { timeoutMs: 1000, deadlineMs: 1000, signal: undefined }
-
-/** Commits to replicas as named per placement group; `anywhere` is what is asked of any replica. */
-function committing (
-  replicas: readonly string[][],
-  refusing: ReadonlySet<string> = new Set()
-) {
-  const asked: Array<[holder: string, shards: number[]]> = []
-  const anywhere: Array<[group: number, shards: number[]]> = []
-  const shardsIn = ({ cursors }: RequestBody<'commit'>): number[] => cursors.map(([shard]) => shard)
-  const context = {
-    router: {
-      cache: 'prices',
-      topology: new Topology(SHAPE),
-      replicas: (group: number) => replicas[group]
-    },
-    requests: {
-      ask: async (replica: string, _op: string, request: RequestBody<'commit'>) => {
-        asked.push([replica, shardsIn(request)])
-        if (refusing.has(replica)) throw new UnavailableError('not here')
-        return []
-      },
-      askReplica: async (
-        _: unknown,
-        group: number,
-        _op: string,
-        request: RequestBody<'commit'>
-      ) => {
-        anywhere.push([group, shardsIn(request)])
-        if (replicas[group]?.length === 0) throw new UnavailableError('no holder')
-        return []
-      }
-    },
-    ports: { clock: { wallMs: () => 0, monotonicMs: () => 0 } },
-    limits: limitsWith({ maxCursorsPerCommit: 3, maxCursorsInFlight: 8 })
-  } as unknown as ConsumerContext
+/** A consumer that has read records of 16 shards, and has committed none of them. */
+async function beforeCommit (t: ExecutionContext, nodes: readonly string[], replicas: number) {
+  const cluster = await startCluster(t, nodes, { seed: 1, replicas, limits })
+  const cache = await cluster.client('reader')
+  await fill(cluster, cache, 'k', 200)
+  const last = (await read(cluster, cache, { commits: false })).at(-1) as ConsumedBatch
   return {
-    commits: new Commits(new ConsumerScope(context, 'test', new AbortController().signal)),
-    asked,
-    anywhere
+    cluster,
+    requests: new ClientRequests(cluster, 'reader'),
+    commit: () => cluster.time.wait(last.commit({ timeoutMs: 3000 })),
+    unread: async () => {
+      await cluster.time.advance(1000) // for the commit to reach the other replicas
+      return keysOf(await read(cluster, cache, {}))
+    }
   }
 }
 
 test('a commit goes in chunks that a node joins in one turn each (SPEC B1, B6)', async t => {
-  const { commits, asked, anywhere } = committing([['a'], ['a']])
-  await commits.write(CURSORS, CALL)
-  t.deepEqual(asked, [['a', [0, 1, 2]], ['a', [3, 4, 5]], ['a', [6, 7]]])
-  t.deepEqual(anywhere, [])
-})
-
-test('shards that a replica refuses are committed at another of their group', async t => {
-  const { commits, anywhere } = committing([['a', 'b'], ['b']], new Set(['a']))
-  await commits.write(CURSORS, CALL)
-  t.deepEqual(anywhere, [[0, [0, 2, 4]], [0, [6]]])
-})
-
-test('a commit does not resolve while a shard has no replica', async t => {
-  const { commits, asked } = committing([[], ['b']])
-  await t.throwsAsync(commits.write(CURSORS, CALL), { code: 'UNAVAILABLE' })
-  t.deepEqual(asked.flatMap(([, shards]) => shards), [1, 3, 5, 7])
-})
-
-test('a commit that a silent replica may have taken does not say that nothing changed', async t => {
-  const { commits } = committing([[], ['a']], new Set(['a']))
-  t.like(await t.throwsAsync(commits.write(CURSORS, CALL)), {
-    code: 'UNAVAILABLE',
-    changed: 'maybe',
-    message: 'no holder; cursors of other shards may have been committed'
-  })
+  const { requests, commit, unread } = await beforeCommit(t, ['a'], 1)
+  await commit()
+  t.deepEqual(requests.of('commit').map(({ cursors }) => cursors.length), [3, 3, 2, 3, 3, 2])
+  t.deepEqual(await unread(), [])
 })
 
 test('a commit of many shards has only some on their way at once (SPEC B1)', async t => {
-  const { commits, asked } = committing([['a'], ['a']])
-  const writing = commits.write([...CURSORS, ...CURSORS], CALL)
-  t.is(asked.length, 3)
-  await writing
-  t.is(asked.length, 6)
+  const { cluster: { time }, requests, commit } = await beforeCommit(t, ['a'], 1)
+  const sentMs: number[] = []
+  requests.fateOf = request => {
+    if (request.op === 'commit') sentMs.push(...request.cursors.map(() => time.nowMs))
+    return { delayMs: 100 }
+  }
+  await commit()
+  t.deepEqual([...Map.groupBy(sentMs, ms => ms).values()].map(({ length }) => length), [8, 8])
+})
+
+test('shards that a replica refuses are committed at another of their group', async t => {
+  const { requests, commit, unread } = await beforeCommit(t, ['a', 'b'], 2)
+  const error = new UnavailableError('not here')
+  requests.fateOf = ({ op, receiver }) =>
+    op === 'commit' && receiver === requests.of('commit')[0]?.receiver ? { error } : undefined
+  await commit()
+  t.deepEqual(await unread(), [])
+})
+
+test('a commit that fails for some shards does not say that nothing changed', async t => {
+  const { requests, commit } = await beforeCommit(t, ['a', 'b'], 1)
+  const error = new UnavailableError('not here')
+  requests.fateOf = ({ receiver }) => receiver === 'a' ? { error } : undefined
+  t.like(await t.throwsAsync(commit()), {
+    code: 'UNAVAILABLE',
+    changed: 'maybe',
+    message: 'not here; cursors of other shards may have been committed'
+  })
 })

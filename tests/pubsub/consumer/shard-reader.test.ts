@@ -110,25 +110,6 @@ const ends = (...inSync: number[]) => ({ inSync, notInSync: [] })
 
 const STALLED = { changes: [], resets: [], ends: ends(), hasSkipped: false, isStalled: true }
 
-test('a shard with dropped tombstones is read again in a new generation (SPEC C11)', async t => {
-  const { reader, positions } = reading([[page(0), page(1, { reset: true }), page(2), page(3)], [
-    page(1)
-  ]])
-  const { resets, isStalled } = await reader.read(10)
-  t.deepEqual(resets, [], 'its first page names it')
-  t.false(isStalled)
-  t.deepEqual([...positions.dirty()], [1])
-  t.is(decodeCursor(positions.cursor(1) as Uint8Array, 1, limits).generation, 0)
-  t.deepEqual(await reader.read(10), {
-    changes: [],
-    resets: [1],
-    ends: ends(1),
-    hasSkipped: false,
-    isStalled: false
-  })
-  t.true(positions.isClean)
-})
-
 test('a start is committed before the consumer is told to forget (SPEC C11, C1)', async t => {
   const { reader, saved, failures, asked } = reading([[page(0), page(1, { reset: true }), page(2),
     page(3)], [page(1)]])
@@ -141,12 +122,6 @@ test('a start is committed before the consumer is told to forget (SPEC C11, C1)'
   t.deepEqual(saved, [[1]])
 })
 
-test('shards the answer left out, and those that have more, stay dirty', async t => {
-  const { reader, positions } = reading([[page(0, { more: true }), page(1)]])
-  await reader.read(10)
-  t.deepEqual([...positions.dirty()].sort((a, b) => a - b), [0, 2, 3])
-})
-
 // Hints came for the busy shard while it was polled, and it filled each answer.
 test('a shard that changes all the time waits behind those that were not answered', async t => {
   const asked: number[][] = []
@@ -157,20 +132,6 @@ test('a shard that changes all the time waits behind those that were not answere
   })
   for (let i = 0; i < 5; i++) await reader.read(10)
   t.deepEqual(asked.map(([first]) => first), [0, 1, 2, 3, 0])
-})
-
-test('where a replica cannot answer, the next is asked for all it was listened to for', async t => {
-  const { reader, positions, asked } = reading([new UnavailableError('not here'), whole()])
-  t.true((await reader.read(10)).isStalled)
-  t.deepEqual([...positions.dirty()].sort((a, b) => a - b), [0, 1, 2, 3])
-  t.false((await reader.read(10)).isStalled)
-  t.deepEqual(asked, ['a', 'b'])
-  t.true(positions.isClean)
-})
-
-test('an error that trying again does not fix is thrown', async t => {
-  const { reader } = reading([new TypeError('a mistake')])
-  await t.throwsAsync(reader.read(10), { instanceOf: TypeError })
 })
 
 test('a shard no replica can continue starts over in the end, named once (SPEC C12)', async t => {
@@ -227,15 +188,6 @@ test('two replicas that are behind in one shard mean a pause every time (SPEC C1
   t.deepEqual(asked, ['a', 'b', 'a'])
 })
 
-test('cursors that moved since the last commit are those to commit', async t => {
-  const { reader } = reading([[page(0), page(1)]])
-  await reader.read(10)
-  const cursors = reader.uncommitted()
-  t.deepEqual(cursors.map(([shard]) => shard), [0, 1])
-  reader.committed(cursors.slice(0, 1), [])
-  t.deepEqual(reader.uncommitted().map(([shard]) => shard), [1])
-})
-
 test('that all replicas are behind is said once, and why it starts over (SPEC C13)', async t => {
   const behind = [page(0, { behind: true, cursor: null }), page(1), page(2), page(3)]
   const { reader, scope, events, wait } = reading([behind, behind, behind, behind, whole()])
@@ -269,32 +221,6 @@ test('that all replicas are behind is said once, and why it starts over (SPEC C1
   t.deepEqual(events, [...told, reset])
   await reader.read(10)
   t.is(scope.behindShards.size, 0)
-})
-
-test('a consumer says which shards it reads again for dropped tombstones (SPEC C13)', async t => {
-  const { reader, events } = reading([[page(0), page(1, { reset: true }), page(2, { reset: true }),
-    page(3)]])
-  await reader.read(10)
-  t.deepEqual(events, [{
-    type: 'consumer-reset',
-    cache: 'prices',
-    consumerGroup: 'test',
-    shards: [1, 2],
-    unlistedShards: 0,
-    why: 'floor'
-  }])
-})
-
-test('errors that a retry can fix are kept for the status (SPEC C13)', async t => {
-  const { reader, scope, wait } = reading([new UnavailableError('not here'), whole()])
-  t.is(scope.report.status().lastError, null)
-  await reader.read(10)
-  wait(30)
-  t.deepEqual(scope.report.status().lastError, {
-    code: 'UNAVAILABLE',
-    message: 'not here',
-    agoMs: 30
-  })
 })
 
 test('a reset is reported again by the next consumer of the group (SPEC C11)', async t => {

@@ -1,62 +1,55 @@
-/** Lost hints: a placement group stays suspect until its replica has told its digests. */
-import test from 'ava'
+/** A consumer that gets no hints, and whose replicas do not all answer when it asks for digests. */
+import test, { type ExecutionContext } from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
-import { limits } from '../../../engine/limits.js'
-import { Topology } from '../../../engine/topology/topology.js'
-import { systemPorts } from '../../../node/system.js'
-import { ReplicaChoice, type ConsumerScope } from '../../../pubsub/consumer/scope.js'
-import { Positions } from '../../../pubsub/consumer/positions.js'
-import { LostHints } from '../../../pubsub/consumer/change-watch.js'
-import type { Router } from '../../../replication/membership/router.js'
+import { ClientRequests, LOST } from '../../support/client-requests.js'
+import { startCluster } from '../../support/cluster.js'
+import { fill } from '../cursors/reading.js'
 
-/** Two placement groups, held by a and b, of which each check finds that something is new there. */
-function looking (answer: (replica: string, groups: readonly number[]) => Promise<unknown>) {
-  const topology = new Topology({ shards: 2, groups: 2 })
-  const positions = new Positions(topology, limits)
-  const asked: string[] = []
-  const lost = new LostHints({
-    context: {
-      limits,
-      slots: { run: (_: unknown, ask: () => unknown) => ask() },
-      router: { cache: 'prices', topology, rootAt: () => 'another' },
-      requests: {
-        begin: () => ({}),
-        ask: (replica: string, _: string, { groups }: { readonly groups: number[] }) => {
-          asked.push(replica)
-          return answer(replica, groups)
-        }
-      }
-    },
-    replicas: new ReplicaChoice(
-      { replicas: (group: number) => [['a'], ['b']][group] } as unknown as Router,
-      systemPorts.clock
-    ),
-    positions
-  } as unknown as ConsumerScope)
-  return { lost, positions, asked }
+/** A consumer that has caught up with nodes a and b. */
+async function withoutHints (t: ExecutionContext, replicas: number) {
+  const timing = { requestTimeoutMs: 30_000 }
+  const cluster = await startCluster(t, ['a', 'b'], { seed: 1, replicas, timing })
+  for (const transport of cluster.transports.values()) {
+    const publish = transport.publish.bind(transport)
+    transport.publish = (subject, ...rest) => subject.includes('.n.') || publish(subject, ...rest)
+  }
+  const cache = await cluster.client('reader')
+  const seen = new Set<string>()
+  const reading = (async () => {
+    for await (const { changes } of cache.consume({ group: 'g' })) {
+      for (const { key } of changes) seen.add(key)
+    }
+  })()
+  await cluster.time.advance(3000)
+  const end = async (): Promise<void> => {
+    await cluster.close('reader')
+    await cluster.time.wait(reading)
+  }
+  return { cluster, requests: new ClientRequests(cluster, 'reader'), seen, end }
 }
 
-const news = (groups: readonly number[]) => groups.map(group => [group, 'another'])
-
 test('the shards of a replica that cannot be asked are read, at another one (SPEC C6)', async t => {
-  const { lost, positions, asked } = looking(async (replica, groups) => {
-    if (replica === 'a') throw new UnavailableError('a is away')
-    return news(groups)
-  })
-  await lost.check()
-  t.deepEqual(asked, [])
-  await t.throwsAsync(lost.check(), { message: 'a is away' })
-  t.deepEqual(new Set(positions.dirty()), new Set([0, 1]))
+  const { cluster, requests, seen, end } = await withoutHints(t, 2)
+  const error = new UnavailableError('it is away')
+  requests.fateOf = ({ receiver }) =>
+    receiver === requests.of('digests')[0]?.receiver ? { error } : undefined
+  const keys = await fill(cluster, cluster.cache('a'), 'k', 50)
+  await cluster.time.advance(5000)
+  t.true(requests.of('digests').length > 0)
+  t.deepEqual([...seen].sort(), keys)
+  await end()
 })
 
 test('a replica that does not answer holds up no check of the others (SPEC C6)', async t => {
-  const { lost, positions, asked } = looking((replica, groups) =>
-    replica === 'a' ? new Promise(() => {}) : Promise.resolve(news(groups))
-  )
-  for (let i = 0; i < 4; i++) {
-    void lost.check()
-    await new Promise(resolve => setImmediate(resolve))
+  const { cluster, requests, seen, end } = await withoutHints(t, 1)
+  requests.fateOf = ({ op, receiver }) => op === 'digests' && receiver === 'a' ? LOST : undefined
+  for (const prefix of ['first', 'second']) {
+    await fill(cluster, cluster.cache('a'), prefix, 50)
+    await cluster.time.advance(5000)
+    const atB = await cluster.scan(cluster.cache('b'), 'b')
+    t.true(atB.size > 0)
+    t.deepEqual([...seen].sort(), [...atB.keys()].sort())
   }
-  t.deepEqual(asked, ['a', 'b', 'b'])
-  t.deepEqual([...positions.dirty()], [1])
+  t.is(requests.of('digests').filter(({ receiver }) => receiver === 'a').length, 1)
+  await end()
 })
