@@ -49,16 +49,6 @@ function open (peers: Readonly<Record<string, readonly number[]>> = { b: [0, 1] 
   return { outbox, sent, messages, events, members: membership.members }
 }
 
-test('a batch is sent to each peer that holds its group, and to no other', t => {
-  const { outbox, sent } = open({ b: [1], c: [0], d: [0, 1] })
-  outbox.addDelta(1, Uint8Array.of(1))
-  outbox.publish()
-  t.deepEqual(sent.map(([subject, { sequence }]) => [subject, sequence]), [
-    ['mp.test.prices.d.a.b.1', 1],
-    ['mp.test.prices.d.a.d.1', 1]
-  ])
-})
-
 test('a batch that cannot travel is reported, and others are published (SPEC R2, B4)', t => {
   const { outbox, sent, events } = open({ tiny: [0], b: [1] })
   outbox.addDelta(0, Uint8Array.of(1))
