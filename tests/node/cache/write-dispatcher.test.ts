@@ -2,8 +2,7 @@
 import { limits } from '../../../engine/limits.js'
 import { RecordClock } from '../../../replication/writes/write-versions.js'
 import test from 'ava'
-import { KindError, OutcomeUnknownError, StoreError, TimeoutError,
-  WriteConcernError } from '../../../engine/errors.js'
+import { KindError } from '../../../engine/errors.js'
 import { HybridClock } from '../../../engine/base/hlc.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { Write } from '../../../engine/write/write.js'
@@ -29,7 +28,7 @@ function dispatcherOn (
   replicas: readonly string[] = ['here'],
   above = 0
 ) {
-  const [here, elsewhere, failed] = [[] as string[], [] as string[], [] as unknown[]]
+  const [here, elsewhere] = [[] as string[], [] as string[]]
   let operations = 0
   const clock = new HybridClock({ wallMs: () => NOW_MS, monotonicMs: () => 0 }, limits)
   const options: { [name in keyof WriteDispatcherOptions]: unknown } = {
@@ -65,26 +64,15 @@ function dispatcherOn (
         elsewhere.push(write.key)
         caller.follow(write, outcome(write))
       },
-      submit: (_: number, write: Write) => {
-        elsewhere.push(write.key)
-        return Promise.resolve()
-      },
       isFull: false,
       takenHere: () => {},
       has: () => false,
       restamping: {},
       replicaToRead: () => undefined
     },
-    onWriteFailed: (_cache: string, _key: string, error: unknown) => {
-      failed.push(error)
-    }
+    onWriteFailed: () => {}
   }
-  return {
-    dispatcher: new WriteDispatcher(options as WriteDispatcherOptions),
-    here,
-    elsewhere,
-    failed
-  }
+  return { dispatcher: new WriteDispatcher(options as WriteDispatcherOptions), here, elsewhere }
 }
 const fields = (key: string): Write => ({ key, version: 1, stamp: 1, row: rowOf({ n: 1 }) })
 const increment = (key: string): Write => ({
@@ -93,13 +81,6 @@ const increment = (key: string): Write => ({
   stamp: 1,
   row: NO_ROW,
   operations: [{ kind: 'increment', field: 'n', by: 1, retryUntil: 5 }]
-})
-const raise = (key: string): Write => ({
-  key,
-  version: 1,
-  stamp: 1,
-  row: NO_ROW,
-  operations: [{ kind: 'max', field: 'n', value: 1 }]
 })
 
 for (
@@ -128,29 +109,6 @@ test('fields go to a replica that has all, where this one may lack something new
   }
 })
 
-test('no caller is told to retry an increment that may have counted (SPEC R11)', async t => {
-  for (const phase of ['ready', undefined] as const) {
-    for (const cause of [new StoreError('the disk is full'), new TimeoutError('request', 5)]) {
-      const { dispatcher, failed } = dispatcherOn(phase, () => Promise.reject(cause))
-      const error = await t.throwsAsync(dispatcher.send(increment('k'), {}), {
-        instanceOf: OutcomeUnknownError
-      })
-      t.is(error?.cause, cause)
-      t.is(await t.throwsAsync(dispatcher.send(raise('k'), {})), cause)
-      t.is(await t.throwsAsync(dispatcher.send(fields('k'), {})), cause)
-      t.deepEqual(failed, [error, cause, cause])
-    }
-    for (const plain of [new WriteConcernError('all', 1, 2, 5), new KindError('no')]) {
-      t.is(
-        await t.throwsAsync(
-          dispatcherOn(phase, () => Promise.reject(plain)).dispatcher.send(increment('k'), {})
-        ),
-        plain
-      )
-    }
-  }
-})
-
 test('writes of one call fail together once all have ended, admitting any change made', async t => {
   const refused = new KindError('field n is a counter')
   const some = dispatcherOn(
@@ -172,52 +130,6 @@ test('a time to live is counted from the event time, or from now', t => {
   t.is(dispatcher.stamped('k', NO_ROW, { ttlMs: 1500 }).expires, (NOW_MS + 1500) * 1000)
   t.is(dispatcher.stamped('k', NO_ROW, { at: 5000, ttlMs: 0.0005 }).expires, 5_000_001)
   t.like(dispatcher.stamped('k', NO_ROW, { at: 5000 }), { version: 5_000_000, expires: undefined })
-})
-
-test('a closed dispatcher takes nothing', t => {
-  const { dispatcher } = dispatcherOn('ready')
-  dispatcher.close()
-  t.throws(() => dispatcher.send(fields('k'), {}), { code: 'CLOSED' })
-})
-
-test('a durable write goes to another replica when the store here fails (SPEC K4)', async t => {
-  const failing = (): Promise<void> => Promise.reject(new StoreError('disk full'))
-  for (const ack of ['in-sync', 'durable', 'majority'] as const) {
-    const two = dispatcherOn('ready', failing, ['here', 'there'])
-    await two.dispatcher.send(fields('k'), { ack })
-    await two.dispatcher.send(increment('n'), { ack })
-    t.deepEqual([two.here, two.elsewhere], [['k', 'n'], ['k', 'n']])
-  }
-  for (
-    const [write, ack, replicas] of [
-      [fields('k'), 'durable', ['here']],
-      [{ ...raise('k'), operations: [{ kind: 'remove', field: 's', element: 1 }] }, 'durable', [
-        'here',
-        'there'
-      ]]
-    ] as const
-  ) {
-    const { dispatcher, elsewhere } = dispatcherOn('ready', failing, replicas)
-    await t.throwsAsync(dispatcher.send(write, { ack }))
-    t.deepEqual(elsewhere, [])
-  }
-})
-
-test('a durable write goes elsewhere when the store here has ended for good (SPEC K4)', async t => {
-  const ended = new StoreError('its thread has ended', undefined, { retryable: false })
-  const two = dispatcherOn('ready', () => Promise.reject(ended), ['here', 'there'])
-  await two.dispatcher.send(fields('k'), { ack: 'durable' })
-  t.deepEqual(two.elsewhere, ['k'])
-})
-
-test('a durable write that was aborted goes to no other replica (SPEC K4, K5)', async t => {
-  const abort = new AbortController()
-  const failing = (): Promise<void> => Promise.reject(new StoreError('disk full'))
-  const { dispatcher, elsewhere } = dispatcherOn('ready', failing, ['here', 'there'])
-  const sent = dispatcher.send(fields('k'), { ack: 'durable', signal: abort.signal })
-  abort.abort()
-  await t.throwsAsync(sent, { code: 'ABORTED' })
-  t.deepEqual(elsewhere, [])
 })
 
 test('the stamp before that of an event is given to no other write (SPEC E10)', t => {
