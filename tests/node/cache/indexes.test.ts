@@ -1,11 +1,6 @@
 /** Declared indexes, from the settings of a node to the answer a client gets. */
 import test from 'ava'
 import { connect, createNetwork } from '../../../index.js'
-import { limits } from '../../../engine/limits.js'
-import type { Inside } from '../../../node/wiring.js'
-import { systemPorts } from '../../../node/system.js'
-import { queryRecords } from '../../../pubsub/client/queries.js'
-import { Router } from '../../../replication/membership/router.js'
 import { setting, settled, TIMING } from '../../contracts/cluster-contract.js'
 
 const caches = {
@@ -31,31 +26,15 @@ test('a node indexes what its settings declare, and answers a client holding not
   )
   await prices.delete('k10', { ack: 'all' })
 
-  let inside: Inside | undefined
-  const client = await connect(
-    { cluster: 'contract', timing: TIMING },
-    {
-      network,
-      onInside: found => {
-        inside = found
-      }
-    }
-  )
+  const client = await connect({ cluster: 'contract', timing: TIMING }, { network })
   t.teardown(() => client.close())
-  if (inside === undefined) throw new Error('nothing was handed out')
-  const { membership, caches: { requests } } = inside
-  const source = {
-    router: new Router({ membership, cache: 'prices' }),
-    requests,
-    ports: systemPorts,
-    limits
-  }
+  const remote = client.cache('prices')
   const keys: string[] = []
-  for await (const { key } of queryRecords(source, { country: 'France', price: { lt: 0.5 } })) {
+  for await (const { key } of remote.query({ country: 'France', price: { lt: 0.5 } })) {
     keys.push(key)
   }
   t.deepEqual(keys.sort(), ['k0', 'k20', 'k30', 'k40'])
-  await t.throwsAsync(queryRecords(source, { stock: 1 }).next(), {
+  await t.throwsAsync(remote.query({ stock: 1 }).next(), {
     code: 'NOT_INDEXED',
     message: /indexed fields are country \(equality\), price \(range\)/
   })

@@ -1,17 +1,18 @@
 /** The way a write takes from where it enters, and the answer its writer gets. */
 import { limits } from '../../../engine/limits.js'
 import { RecordClock } from '../../../replication/writes/write-versions.js'
-import test from 'ava'
-import { KindError } from '../../../engine/errors.js'
+import test, { type ExecutionContext } from 'ava'
 import { HybridClock } from '../../../engine/base/hlc.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import type { Write } from '../../../engine/write/write.js'
+import { decodeWrites, type Write } from '../../../engine/write/write.js'
 import { type Phase, acceptsWrite } from '../../../replication/membership/phases.js'
 import type { WriteCall } from '../../../node/cache/pending-writes.js'
 import { systemPorts } from '../../../node/system.js'
 import { WriteDispatcher,
   type WriteDispatcherOptions } from '../../../node/cache/write-dispatcher.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
+import { ClientRequests } from '../../support/client-requests.js'
+import { startCluster } from '../../support/cluster.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
 const SHAPE = { shards: 4, groups: 2, replicas: 2 }
@@ -109,40 +110,6 @@ test('fields go to a replica that has all, where this one may lack something new
   }
 })
 
-test('writes of one call fail together once all have ended, admitting any change made', async t => {
-  const refused = new KindError('field n is a counter')
-  const some = dispatcherOn(
-    'ready',
-    ({ key }) => key === 'bad' ? Promise.reject(refused) : Promise.resolve()
-  )
-  await some.dispatcher.sendAll([fields('a'), fields('b')], {})
-  t.is(await t.throwsAsync(some.dispatcher.sendAll([fields('bad')], {})), refused)
-  t.is(await t.throwsAsync(some.dispatcher.sendAll([fields('bad'), fields('bad')], {})), refused)
-  const error = await t.throwsAsync(some.dispatcher.sendAll([fields('bad'), fields('a')], {}), {
-    code: 'FIELD_KIND',
-    message: /field n is a counter; other parts of the call may have been written/
-  })
-  t.like(error, { changed: 'maybe', retryable: false })
-})
-
-test('a time to live is counted from the event time, or from now', t => {
-  const { dispatcher } = dispatcherOn('ready')
-  t.is(dispatcher.stamped('k', NO_ROW, { ttlMs: 1500 }).expires, (NOW_MS + 1500) * 1000)
-  t.is(dispatcher.stamped('k', NO_ROW, { at: 5000, ttlMs: 0.0005 }).expires, 5_000_001)
-  t.like(dispatcher.stamped('k', NO_ROW, { at: 5000 }), { version: 5_000_000, expires: undefined })
-})
-
-test('the stamp before that of an event is given to no other write (SPEC E10)', t => {
-  const { dispatcher } = dispatcherOn('ready')
-  const events = Array.from(
-    { length: 3 },
-    () => dispatcher.stamped('k', NO_ROW, { at: NOW_MS - 1000 }).stamp
-  )
-  const others = Array.from({ length: 3 }, () => dispatcher.stamped('k', NO_ROW, {}).stamp)
-  const all = [...events, ...others]
-  for (const stamp of events) t.false(all.includes(stamp - 1))
-})
-
 // A replica that had just taken over the placement group lacked an event of the future (seed 347).
 test('a write for another replica is newer than what this node still has (SPEC T2)', async t => {
   const above = NOW_MS * 1000 + 5_000_000
@@ -171,4 +138,55 @@ test('a flush from within a write reports its failure (SPEC B5)', async t => {
   void dispatcher.sendAll([fields('b')], {})
   const told = await Promise.allSettled(flushes)
   t.deepEqual(told.map(({ status }) => status), ['rejected', 'rejected'])
+})
+
+/** A client, and the writes that it has sent. */
+async function withClient (t: ExecutionContext) {
+  const cluster = await startCluster(t, ['a'], { seed: 1, shards: 1, groups: 1, replicas: 1 })
+  const cache = await cluster.client('writer')
+  const requests = new ClientRequests(cluster, 'writer')
+  const sent = () =>
+    requests.of('write').flatMap(({ writes, writer }) =>
+      writes === undefined ? [] : decodeWrites(writes, writer, limits)
+    )
+  return { time: cluster.time, cache, sent }
+}
+
+test('writes of one call fail together once all have ended, admitting any change made', async t => {
+  const { time, cache } = await withClient(t)
+  await time.wait(Promise.all(['bad', 'worse'].map(key => cache.increment(key, 'n'))))
+  const failureOf = (...keys: string[]) =>
+    t.throwsAsync(time.wait(cache.putMany(keys.map(key => [key, { n: 1 }]))), {
+      code: 'FIELD_KIND'
+    })
+  t.like(await failureOf('bad'), { changed: 'no' })
+  t.like(await failureOf('bad', 'worse'), { changed: 'no' })
+  const partial = await failureOf('bad', 'good')
+  t.like(partial, { changed: 'maybe', retryable: false })
+  t.regex(partial.message, /; other parts of the call may have been written/)
+  t.deepEqual(await time.wait(cache.get('good')), { n: 1 })
+})
+
+test('a time to live is counted from the event time, or from now', async t => {
+  const { time, cache, sent } = await withClient(t)
+  const nowMs = time.wallMs()
+  const at = nowMs - 1000
+  for (const [i, options] of [{ ttlMs: 1500 }, { at, ttlMs: 0.0005 }, { at }].entries()) {
+    await time.wait(cache.put(`k${i}`, { n: 1 }, options))
+  }
+  t.deepEqual(sent().map(({ expires }) => expires), [(nowMs + 1500) * 1000, at * 1000 + 1,
+    undefined])
+  t.is(sent()[2]?.version, at * 1000)
+})
+
+test('the stamp before that of an event is given to no other write (SPEC E10)', async t => {
+  const { time, cache, sent } = await withClient(t)
+  const at = time.wallMs() - 1000
+  await time.wait(Promise.all([
+    ...[0, 1, 2].map(i => cache.put(`event${i}`, { n: 1 }, { at })),
+    ...[0, 1, 2].map(i => cache.put(`other${i}`, { n: 1 }))
+  ]))
+  const stamps = sent().map(({ stamp }) => stamp)
+  const events = sent().filter(({ key }) => key.startsWith('event'))
+  t.deepEqual(events.map(({ stamp }) => stamps.includes(stamp - 1)), [false, false, false])
 })
