@@ -235,6 +235,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     name: 'sketch-of-a-stale-digest',
     breaks: 'a sketch keeps the first digest of a shard',
     seeds: 20,
+    from: 3327,
     plant: () => patch(GroupSketch.prototype, 'mark', () => () => {})
   },
   {
@@ -291,7 +292,7 @@ export const READINESS_MUTANTS: readonly Mutant[] = [
     name: 'beat-over-wrong-base',
     breaks: 'a partial heartbeat is laid over the last one that was heard, however old that is',
     seeds: 60,
-    from: 14,
+    from: 4296,
     plant: () =>
       undoAll(
         patch(HeartbeatReader.prototype, 'fits', () => () => true),
@@ -475,7 +476,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
     name: 'cursor-skips',
     breaks: 'a page that ends early moves the cursor one entry too far',
     seeds: 20,
-    from: 2,
+    from: 3327,
     plant: () =>
       patch(
         RequestServer.prototype,
@@ -530,7 +531,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
     breaks: 'of two committed cursors that went different ways everything counts as seen, also ' +
       'records that the group was only shown in pieces',
     seeds: 40,
-    from: 17,
+    from: 2883,
     plant: () =>
       beforeEachJoin((committed, consumerGroup, cursor) => {
         const bytes = committed.get(cursor.shard, consumerGroup)

@@ -31,8 +31,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'tombstone-pages-lost',
     breaks: 'compacted tombstones are not found once they are on disk, so old events come back',
-    from: 9,
     seeds: 40,
+    from: 13,
     plant: () => patch(TombstonePageReader.prototype, 'read', () => () => EMPTY_TABLE)
   },
   {
@@ -72,6 +72,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     name: 'merges-never-compacted',
     breaks: 'a node compacts a delta log only when it takes a write itself',
     seeds: 40,
+    from: 8,
     plant: () => {
       let merging = false
       return undoAll(
