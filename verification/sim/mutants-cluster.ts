@@ -172,9 +172,9 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'holder-stamps',
-    breaks: 'a holder dates every write without event time anew, above all that it took before',
+    breaks: 'a replica restamps every write without an event time, above all that it took before',
     seeds: 40,
-    from: 22,
+    from: 22_508,
     plant: () => {
       const last = new WeakMap<WriteServer, number>()
       return patch(

@@ -389,11 +389,29 @@ const PACE_CHOICES: ReadonlyArray<Plan['pace']> = ['fast', 'fast', 'collecting',
 const WRITE_KINDS: ReadonlyArray<WritesPlan['kind']> = ['inserts', 'registers', 'revive', 'hot',
   'bulk']
 
-/**
- * These seeds keep the worlds in which they found a bug. Seed 17 finds a planted bug that few
- * others find.
- */
-const PINNED = new Set([17, ...REGRESSIONS.map(({ seed }) => seed)])
+/** These seeds keep the worlds in which they found a bug. */
+const PINNED = new Set(REGRESSIONS.map(({ seed }) => seed))
+
+/** The 5,000 seeds from this one on have right clocks, and follow puts by events. */
+const FIRST_RIGHT_CLOCK_SEED = 20_001
+
+function withRightClocks (plan: Plan): Plan {
+  const place = plan.seed - FIRST_RIGHT_CLOCK_SEED
+  if (place < 0 || place >= 5000) return plan
+  const random = new SimRandom(plan.seed).fork('right clocks')
+  const { name: cluster, nodes, clients, caches } = plan.clusters[0] as ClusterPlan
+  const added = [nodes, clients].map((hosts, at) => ({
+    id: plan.writes.length + at,
+    kind: 'putThenEvent' as const,
+    cluster,
+    host: random.pick(hosts),
+    cache: random.pick(Object.keys(caches)),
+    pauseMs: 150,
+    keys: 1
+  }))
+  const faults = plan.faults.filter(({ kind }) => !kind.startsWith('clock-'))
+  return { ...plan, writes: [...plan.writes, ...added], faults }
+}
 
 /** The write concerns of a world. Half of all worlds use only the default. */
 const CONCERNS: ReadonlyArray<readonly WriteConcern[]> = [['buffered'], ['in-sync'], ['in-sync'], [
@@ -437,7 +455,8 @@ export function planOf (seed: number, safetyMs: number): Plan {
     losesHints: true,
     slowStarts: slowStarts(new SimRandom(seed).fork('slow starts'), clusters[0] as ClusterPlan)
   }
-  const zoned = withZones(withScrub(plan, each => withSpilling(each, mix.isCalm)), mix.isCalm)
+  const scrubbed = withScrub(withRightClocks(plan), each => withSpilling(each, mix.isCalm))
+  const zoned = withZones(scrubbed, mix.isCalm)
   return withSplits(withPlaceChanges(zoned, mix.isCalm), mix.isCalm)
 }
 

@@ -275,6 +275,20 @@ const hot: Loop = async (writer, { pauseMs, id, cache }) => {
   }
 }
 
+/**
+ * Follows a put without an event time by an event of the present, which must win (SPEC T6). This is
+ * only for worlds in which all clocks are right.
+ */
+const putThenEvent: Loop = async (writer, { id, pauseMs, cache }) => {
+  for (let i = 0; writer.going; i++) {
+    const key = `${writer.host.cluster}.${cache}.e.${id}.${writer.host.starts}.${i}`
+    await writer.write({ key, fields: ['a'], order: 0 })
+    const atMs = Math.floor(START_MS + writer.world.scheduler.nowMs)
+    await writer.write({ key, fields: ['a'], order: 1, atMs })
+    await writer.sleep(writer.random.between(0, pauseMs * 2))
+  }
+}
+
 /** Many records at once, some of them large, over and over. */
 const bulk: Loop = async (writer, { id, keys, cache }) => {
   for (let round = 0; writer.going; round++) {
@@ -362,6 +376,7 @@ export const WRITES = {
   registers,
   revive,
   hot,
+  putThenEvent,
   bulk,
   pieces,
   oversize,
