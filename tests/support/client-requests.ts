@@ -63,10 +63,10 @@ export class ClientRequests {
 }
 
 /** Sends a node requests of the read protocol, for answers that a client would hide. */
-export function askerOf (cluster: Cluster, node: string) {
+export function requesterOf (cluster: Cluster, node: string) {
   const messenger = new Messenger({
-    transport: cluster.network.connect(`asker-${node}`),
-    ports: cluster.time.ports('asker'),
+    transport: cluster.network.connect(`requester-${node}`),
+    ports: cluster.time.ports('requester'),
     limits,
     onEvent: () => {}
   })

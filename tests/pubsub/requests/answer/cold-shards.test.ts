@@ -5,7 +5,7 @@ import { limits } from '../../../../engine/limits.js'
 import { decodeChanges } from '../../../../pubsub/protocol/codecs.js'
 import type { PollPage } from '../../../../pubsub/protocol/requests.js'
 import { ColdCluster } from '../../../storage/spilling/cold-cluster.js'
-import { askerOf } from '../../../support/client-requests.js'
+import { requesterOf } from '../../../support/client-requests.js'
 import { CACHE as cache } from '../../../support/cluster.js'
 
 const shape = { shards: 1, groups: 1 }
@@ -17,7 +17,7 @@ async function open (t: ExecutionContext) {
   await cluster.up('a', 1024, { caches })
   await cluster.load(5)
   await cluster.cool()
-  const ask = askerOf(cluster, 'a')
+  const ask = requesterOf(cluster, 'a')
   const pollFrom = async (cursor: Uint8Array | null): Promise<PollPage> => {
     const pages = ask('poll', { cache, shape, shards: [[0, cursor]], limit: 100 })
     return (await cluster.time.wait(pages))[0] as PollPage

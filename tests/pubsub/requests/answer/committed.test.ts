@@ -1,7 +1,7 @@
 /** The answer of a node to a commit: in which shards it did not count (SPEC C11). */
 import test, { type ExecutionContext } from 'ava'
 import { encodeCursor, startOf, type Cursor } from '../../../../engine/cursor.js'
-import { askerOf } from '../../../support/client-requests.js'
+import { requesterOf } from '../../../support/client-requests.js'
 import { CACHE as cache, startCluster } from '../../../support/cluster.js'
 
 const at = (generation: number, clock: number): Cursor => {
@@ -13,7 +13,7 @@ const shape = { shards: 2, groups: 1 }
 
 async function open (t: ExecutionContext) {
   const cluster = await startCluster(t, ['a'], { ...shape, replicas: 1 })
-  const ask = askerOf(cluster, 'a')
+  const ask = requesterOf(cluster, 'a')
   const send = (cursor: Cursor) =>
     ask('commit', { cache, shape, consumerGroup: 'test', cursors: [[1, encodeCursor(cursor)]] })
   return { cluster, ask, send, commit: (cursor: Cursor) => cluster.time.wait(send(cursor)) }

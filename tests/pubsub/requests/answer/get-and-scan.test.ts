@@ -4,7 +4,7 @@ import { limitsWith } from '../../../../engine/limits.js'
 import { Topology } from '../../../../engine/topology/topology.js'
 import { decodeRecords } from '../../../../pubsub/protocol/codecs.js'
 import type { ReadReply, RequestBody } from '../../../../pubsub/protocol/requests.js'
-import { askerOf } from '../../../support/client-requests.js'
+import { requesterOf } from '../../../support/client-requests.js'
 import { CACHE, startCluster } from '../../../support/cluster.js'
 
 const limits = limitsWith({ maxQueryCandidates: 10 })
@@ -20,7 +20,7 @@ async function open (
   const [{ time }, cache] = [cluster, cluster.cache('a')]
   await time.wait(cache.putMany(keys.map(key => [key, { key }])))
   await time.wait(Promise.all(deleted.map(key => cache.delete(key))))
-  const ask = askerOf(cluster, 'a')
+  const ask = requesterOf(cluster, 'a')
   const shape = { shards: options.shards, groups: 1 }
   return (parts: Partial<RequestBody<'scan'>>) =>
     time.wait(ask('scan', { cache: CACHE, shape, shard: 0, after: null, limit: 100, ...parts }))
