@@ -18,7 +18,7 @@ const subjects = subjectsOf('unit')
 function strangersOn (transport: Transport, ports: Ports, incarnation: number, settleMs = 50) {
   const onEvent = () => {}
   const messenger = new Messenger({ transport, ports, limits, onEvent })
-  const timing = timingWith({ settleMs, requestTimeoutMs: 200 })
+  const timing = timingWith({ settleMs })
   return new UndiscoveredPeers(
     { cache: 'prices', limits, timing, messenger, subjects, ports, onEvent },
     incarnation
@@ -101,7 +101,8 @@ async function onServer (t: ExecutionContext) {
   }
 }
 
-test('a server tells a node that is silent from none at all (SPEC R20)', async t => {
+// Serial, because the tests in virtual time block the event loop, and probes would time out.
+test.serial('a server tells a node that is silent from none at all (SPEC R20)', async t => {
   const connect = await onServer(t)
   const a = strangersOn(await connect('a'), systemPorts, 0x0000_0001)
   t.true(await isAlone(a, []))
