@@ -65,6 +65,11 @@ const LONG_TURN_MS = 50
  * heartbeat interval.
  */
 const MAX_TURN_CREDIT_MS = 100
+/**
+ * How long work that is written as steps keeps its place on a busy event loop. With one step at a
+ * time, fifty tiny steps would wait for fifty large chunks of other work, which takes seconds.
+ */
+const QUANTUM_MS = 1
 
 export class TimeSlicer {
   readonly #ports: SlicerPorts
@@ -100,6 +105,11 @@ export class TimeSlicer {
     const nowMs = this.#ports.clock.monotonicMs()
     this.#beganMs ??= this.#begin(nowMs)
     return nowMs - this.#beganMs >= TURN_BUDGET_MS || nowMs >= dueMs
+  }
+
+  /** Like `isOver`, but it begins no slice. */
+  get isUsedUp (): boolean {
+    return this.#beganMs !== undefined && this.isOver()
   }
 
   /**
@@ -286,9 +296,17 @@ export async function runInSlices<T> (
 ): Promise<T | undefined> {
   const slicer = timeSlicerOf(ports)
   const next = () => isWanted?.() === false ? steps.return(undefined) : steps.next()
+  const quantum = () => {
+    const untilMs = ports.clock.monotonicMs() + QUANTUM_MS
+    for (let left = limits.maxStepsPerTurn;; left--) {
+      const step = next()
+      if (step.done === true || left === 1 || ports.clock.monotonicMs() >= untilMs) return step
+    }
+  }
   for (let count = 1;; count++) {
+    const chunk = slicer.isUsedUp ? quantum : next
     const step =
-      await (inTurn?.(next) ?? (hasPriority ? slicer.runWithPriority(next) : slicer.run(next)))
+      await (inTurn?.(chunk) ?? (hasPriority ? slicer.runWithPriority(chunk) : slicer.run(chunk)))
     if (step.done === true) return step.value
     if (count % limits.maxStepsPerTurn === 0) await slicer.next()
   }

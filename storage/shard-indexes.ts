@@ -2,6 +2,7 @@
  * The secondary indexes of a cache's shards. They are created with their shard, so they are
  * complete whenever the shard is.
  */
+import { heapOfIndexes } from '../engine/cold/heap-size.js'
 import type { Limits } from '../engine/limits.js'
 import { indexed, type Condition, type IndexDeclaration } from '../engine/query/query.js'
 import { SecondaryIndexes, type QueryPage,
@@ -85,6 +86,12 @@ export class ShardIndexes {
 
   of (shard: number): SecondaryIndexes | undefined {
     return this.#indexes.get(shard)
+  }
+
+  /** Estimates the memory that the indexes of a shard take. */
+  bytesOf ({ shard, liveEntries }: Shard): number {
+    const indexes = this.#indexes.get(shard)
+    return indexes === undefined ? 0 : heapOfIndexes(indexes.counts(liveEntries))
   }
 
   drop (shard: number): void {

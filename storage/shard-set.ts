@@ -192,6 +192,7 @@ export class ShardSet {
         beginPartialShard: shard =>
           emptyShard(context, onEvent => this.#beginUnindexed(shard, onEvent)),
         discard: shard => this.indexes.drop(shard),
+        indexBytes: shard => this.indexes.bytesOf(shard),
         log: shard => this.#queue.log(shard),
         unread: this.cursors.unread,
         restore: (shard, consumerGroup, cursor) =>

@@ -12,8 +12,7 @@ import type { ShardMetadata, Snapshot } from '../blocks/snapshot.js'
 import type { Steps } from '../time-slices.js'
 import { wideRecordOf } from '../record/wide-record.js'
 import { membersOf } from '../tombstones/writer-summaries.js'
-import { fieldStatesOf } from '../record/record.js'
-import { someFieldsIn } from '../row/row.js'
+import type { IndexCounts } from '../query/secondary-index.js'
 import type { Shape } from '../row/shape.js'
 import { heapOfShape } from '../record/record-table.js'
 
@@ -73,18 +72,8 @@ export function heapOfSnapshot (snapshot: Snapshot | null): number {
     (checksums.length === 1 ? blockBytes : checksums.length * LISTED_BLOCK_BYTES)
 }
 
-function heapInIndexes (entry: Entry, indexed: ReadonlySet<string>): number {
-  if (entry.hasFieldStates) {
-    const adds = fieldStatesOf(entry).filter(({ kind, field }) =>
-      kind === 'add' && indexed.has(field)
-    )
-    return adds.length * ELEMENT_BYTES
-  }
-  let bytes = 0
-  for (const value of Object.values(someFieldsIn(entry.row, indexed))) {
-    bytes += INDEXED_BYTES + (Array.isArray(value) ? value.length * ELEMENT_BYTES : 0)
-  }
-  return bytes
+export function heapOfIndexes ({ keys, elements }: IndexCounts): number {
+  return keys * INDEXED_BYTES + elements * ELEMENT_BYTES
 }
 
 /** An estimate for packed entries, from their number and their stored size alone. */
@@ -92,7 +81,7 @@ export function heapOfStored (entries: number, storedBytes: number): number {
   return entries * PACKED_ENTRY_BYTES + storedBytes
 }
 
-/** The same for entries that are objects, or are in secondary indexes. */
+/** The same for entries that are objects. */
 export function heapOfObjects (entries: number, storedBytes: number): number {
   return entries * (ENTRY_BYTES + KEY_BYTES) + storedBytes
 }
@@ -110,15 +99,13 @@ export function heapOfMetadata (
 }
 
 /**
- * Estimates everything except `memory.tableBytes`. The shard may change between two steps.
- * @param indexed the fields that have a secondary index
+ * Estimates everything except `memory.tableBytes` and the secondary indexes. The shard may change
+ * between two steps.
  */
-export function* heapOfShard (shard: Shard, indexed: readonly string[]): Steps<number> {
+export function* heapOfShard (shard: Shard): Steps<number> {
   let bytes = 0
   const shapes = new Set(shard.memory.shapes)
-  const indexedNames = new Set(indexed)
   yield* shard.walking(entry => {
-    if (indexed.length > 0) bytes += heapInIndexes(entry, indexedNames)
     if (entry.first !== null) return true
     shapes.add(entry.shape)
     bytes += heapOfEntry(entry) + (entry.next === null ? heapOfKey(entry.key) : 0)
@@ -127,7 +114,7 @@ export function* heapOfShard (shard: Shard, indexed: readonly string[]): Steps<n
       bytes += wideRecord.indexed * WIDE_INDEX_BYTES + wideRecord.identityBytes
     }
     return true
-  }, indexed.length > 0 ? 'all' : 'objects')
+  }, 'objects')
   for (const shape of shapes) {
     if (layoutOwners.getOrInsert(shape, shard.shard) === shard.shard) bytes += heapOfShape(shape)
   }

@@ -60,6 +60,7 @@ class FieldIndex {
   readonly #elements: LargeMap<string, Set<Scalar>>
   /** The keys in whose records the field is a set. */
   readonly #sets: LargeMap<string, true>
+  #elementCount = 0
 
   constructor (kind: IndexKind, { maxKeysPerTable }: Limits) {
     this.#hashed = new LargeMap(maxKeysPerTable)
@@ -96,6 +97,7 @@ class FieldIndex {
   #setElements (key: string, list: readonly Value[]): void {
     const now = new Set(list.filter(element => isIndexable('equality', element)))
     const elements = this.#elements.get(key) ?? new Set()
+    this.#elementCount += now.size - elements.size
     for (const element of elements) {
       if (now.delete(element)) continue
       elements.delete(element)
@@ -159,6 +161,11 @@ class FieldIndex {
   /** The number of keys that have an indexed value, or indexed elements. */
   get size (): number {
     return this.#values.size + this.#elements.size
+  }
+
+  /** The number of indexed elements, over all keys. */
+  get elementCount (): number {
+    return this.#elementCount
   }
 
   /** Whether the field is a set in any record. */
@@ -241,6 +248,12 @@ export interface QueryPage {
  */
 export const MAX_UNINDEXED_KEYS = 256
 
+/** What the indexes of a shard hold, summed over the fields. */
+export interface IndexCounts {
+  readonly keys: number
+  readonly elements: number
+}
+
 export class SecondaryIndexes {
   readonly declaration: IndexDeclaration
   readonly #limits: Limits
@@ -287,6 +300,19 @@ export class SecondaryIndexes {
       this.update(key, someFieldsIn(this.#readExpired(key), this.#indexed))
     }
     return touched.length
+  }
+
+  /**
+   * Keys that wait count as indexed, because any query indexes them.
+   * @param mostKeys an upper bound for the keys of the shard, since a waiting key may not be new
+   */
+  counts (mostKeys: number): IndexCounts {
+    let [keys, elements] = [0, 0]
+    for (const index of this.#fields.values()) {
+      keys += Math.min(mostKeys, index.size + this.#touched.size)
+      elements += index.elementCount
+    }
+    return { keys, elements }
   }
 
   /** Indexes a record by its indexed fields. `fields` is empty for a deleted record. */

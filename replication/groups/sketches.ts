@@ -21,7 +21,7 @@ import { digestOf, EMPTY_VECTOR, type StateVector } from '../../engine/base/stat
 import { messageOf } from '../../engine/base/thrown.js'
 import { EnvelopeError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { timeSlicerOf } from '../../engine/time-slices.js'
+import { runInSlices, type Steps } from '../../engine/time-slices.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from './held-groups.js'
@@ -228,22 +228,22 @@ export class SketchSum {
  * @throws StoreError; what `onSketch` throws
  */
 export async function eachSketch (
-  { ports }: Pick<CacheContext, 'ports'>,
+  context: Pick<CacheContext, 'ports' | 'limits'>,
   { shards, held }: SketchParts,
   groups: readonly number[],
   onSketch: (sketch: GroupSketch, group: number, place: number) => void
 ): Promise<void> {
-  const turns = timeSlicerOf(ports)
-  await shards.withCursors(groups, () => {})
-  for (const [place, group] of groups.entries()) {
-    // A sketch has no cursors of parent shards, so inherit them first. Otherwise a new replica
-    // would count as in sync without them (SPEC R64).
-    const steps = shards.cursors.inheriting(group)
-    while (steps.next().done !== true) if (turns.isOverSampled()) await turns.next()
-    await turns.runWithPriority(() => {
+  function* sketching (): Steps {
+    for (const [place, group] of groups.entries()) {
+      if (place > 0) yield
+      // A sketch has no cursors of parent shards, so inherit them first. Otherwise a new replica
+      // would count as in sync without them (SPEC R64).
+      yield* shards.cursors.inheriting(group)
       if (held.has(group)) onSketch(shards.sketch(group), group, place)
-    })
+    }
   }
+  await shards.withCursors(groups, () => {})
+  await runInSlices(sketching(), context, { hasPriority: true })
 }
 
 /**
@@ -251,7 +251,7 @@ export async function eachSketch (
  * @throws StoreError
  */
 export async function sumOfSketches (
-  context: Pick<CacheContext, 'ports'>,
+  context: Pick<CacheContext, 'ports' | 'limits'>,
   parts: SketchParts,
   groups: readonly number[],
   symbols: number

@@ -20,7 +20,7 @@ import { onlyIfResident } from '../residency.js'
 import { ColdReadQueue, type ColdReadQueueParts } from './cold-read-queue.js'
 import { ColdReadScheduler, type SpillingContext } from './context.js'
 import { HydrationQueue, Hydrator, type HydratorParts } from './hydration.js'
-import { MemoryAccount, MIN_RESIDENCE_MS } from './memory-budget.js'
+import { MemoryAccount, type MemoryAccountOptions, MIN_RESIDENCE_MS } from './memory-budget.js'
 import { ColdReaders, KeyWindows, StoredShardReads } from './readers.js'
 
 /*
@@ -502,6 +502,7 @@ const IDLE_CHECKS = 64
 export type ColdShardParts =
   & Pick<HydratorParts, 'begin' | 'discard' | 'onLoss'>
   & Pick<ColdReadQueueParts, 'beginPartialShard'>
+  & Pick<MemoryAccountOptions, 'indexBytes'>
   & Pick<SpillParts, 'log'>
   & Pick<BackgroundTaskParts, 'compactColdShard'>
   & Pick<UnreadCursorParts, 'restore' | 'unread'>
@@ -565,7 +566,7 @@ export class ColdShards {
       budget,
       shards: firstShards(topology.shape),
       clock: ports.clock,
-      indexed: Object.keys(given.indexes ?? {}),
+      indexBytes: parts.indexBytes,
       otherBytes: this.#otherBytes,
       onWork: () => this.spills.soon()
     })

@@ -241,8 +241,8 @@ export class MemoryBudget {
 
 /*
  * Per-cache accounting: how much memory each resident shard takes, when it was last used, and which
- * shards are only temporary. Packed records are counted exactly. Measuring the other records takes
- * a scan, so their growth is estimated from the deltas until an eighth has changed.
+ * shards are only temporary. Packed records and indexes are counted. Measuring the other records
+ * takes a scan, so their growth is estimated from the deltas until an eighth has changed.
  */
 
 const STALE_SHARE = 1 / 8
@@ -263,8 +263,8 @@ interface ResidentShard {
 export interface MemoryAccountOptions extends Pick<BudgetUser, 'shards' | 'otherBytes'> {
   readonly budget: MemoryBudget
   readonly clock: Clock
-  /** The fields that have a secondary index. */
-  readonly indexed: readonly string[]
+  /** The memory of a shard's secondary indexes. */
+  readonly indexBytes: (shard: Shard) => number
   /** Called when shards have to be measured or spilled. */
   readonly onWork: () => void
 }
@@ -432,28 +432,26 @@ export class MemoryAccount {
   /** @returns the number of items examined */
   *#measure (resident: ResidentShard): Steps<number> {
     const { found, found: { shard, liveEntries, loggedEntries, memory } } = resident
-    const { indexed } = this.#options
-    const heapEntries = (): number =>
-      indexed.length > 0 ? found.liveEntries : found.memory.objectEntries
     const objectShare = memory.objectEntries / Math.max(1, liveEntries)
     const grown = heapOfObjects(
-      heapEntries() - resident.heapEntries,
+      memory.objectEntries - resident.heapEntries,
       resident.deltaBytes * objectShare
     )
     const isStale = resident.measuredBytes === 0 ||
       Math.abs(grown) >= (resident.measuredBytes + memory.tableBytes) * STALE_SHARE ||
       loggedEntries - resident.loggedEntries > 2 * liveEntries * STALE_SHARE
     if (isStale) {
-      const measuredBytes = yield* heapOfShard(found, indexed)
+      const measuredBytes = yield* heapOfShard(found)
       // Buffered entries were not measured. If they matter, their delta makes the size stale again.
       Object.assign(resident, {
         measuredBytes,
         deltaBytes: 0,
-        heapEntries: heapEntries(),
+        heapEntries: found.memory.objectEntries,
         loggedEntries
       })
     }
-    const bytes = memory.tableBytes + resident.measuredBytes + (isStale ? 0 : Math.round(grown))
+    const bytes = memory.tableBytes + this.#options.indexBytes(found) + resident.measuredBytes +
+      (isStale ? 0 : Math.round(grown))
     if (this.#residents[shard] === resident) {
       this.bytes += bytes - resident.bytes
       this.#hot.resize(this.#idOf(shard), resident.bytes = bytes)

@@ -1,5 +1,6 @@
 import test from 'ava'
-import { TimeSlicer, timeSlicerOf, TURN_BUDGET_MS } from '../../engine/time-slices.js'
+import { limits } from '../../engine/limits.js'
+import { runInSlices, TimeSlicer, timeSlicerOf, TURN_BUDGET_MS } from '../../engine/time-slices.js'
 import type { Ports, Random } from '../../engine/ports.js'
 import { VirtualTime } from '../support/virtual-time.js'
 
@@ -156,6 +157,23 @@ test('after a long turn work goes ahead for half as long, and only then (SPEC B6
 
 test('what follows from its own chunks earns work no credit (SPEC B6)', async t => {
   t.deepEqual(await sharesBeside([5000, 0, 0], 'runWithPriority', 9), [10, 1, 1])
+})
+
+test('many tiny steps do not each wait for a large step of other work (SPEC B6)', async t => {
+  const { ports, work, turn } = loop()
+  const steps = function* (count: number, ms: number) {
+    for (let i = 0; i < count; i++) yield work(ms)
+  }
+  const run = (count: number, ms: number) =>
+    runInSlices(steps(count, ms), { ports, limits }, { hasPriority: true })
+  void run(100, 20)
+  const tiny = { isDone: false }
+  void run(64, 0.02).then(() => tiny.isDone = true)
+  for (let turns = 0; turns < 5; turns++) {
+    await settled()
+    turn()
+  }
+  t.true(tiny.isDone)
 })
 
 test('all work of one event loop shares its turns', t => {
