@@ -108,8 +108,9 @@ export function otherReadings (
   records: ReadonlyMap<string, Fields>
 ): string[] {
   for (const [key, fields] of held) {
-    const [here, there] = [JSON.stringify(fields), JSON.stringify(records.get(key) ?? null)]
-    if (here === there) continue
+    const expected = records.get(key)
+    if (expected !== undefined && stateOf(fields) === stateOf(expected)) continue
+    const [here, there] = [JSON.stringify(fields), JSON.stringify(expected ?? null)]
     let at = 0
     while (here[at] === there[at]) at++
     const around = (text: string) => text.slice(Math.max(0, at - AROUND_CHARS), at + AROUND_CHARS)

@@ -26,6 +26,8 @@ test('in the end a query gives all records that a scan finds for it, once (SPEC 
 test('a replica that differs is told with both reads, around the difference', t => {
   const recordsOf = (n: number) => new Map([['k', { text: 'x'.repeat(1000), n }]])
   t.deepEqual(otherReadings('a', recordsOf(1), recordsOf(1)), [])
+  const [here, there] = [{ max: 2, min: 1 }, { min: 1, max: 2 }]
+  t.deepEqual(otherReadings('a', new Map([['k', here]]), new Map([['k', there]])), [])
   t.regex(
     otherReadings('a', recordsOf(1), recordsOf(2)).join(),
     /^a returns a different value for k\n.* of a: x{74}","n":1}\n.* of the cache: x{74}","n":2}$/
