@@ -7,6 +7,7 @@
  */
 import { readVersion } from '../node/observe/metrics.js'
 import type { BridgeFlags } from './commands/bridge.js'
+import { withCacheCommands, withIndexCommands } from './commands/catalog.js'
 import type { ConsumeFlags } from './commands/consume.js'
 import { withFileCommands, withGroupCommands, withStatusCommands, withAdminCommands,
   withRecordCommands, withSetupCommands, withStoreCommands,
@@ -164,6 +165,8 @@ export function createProgram (end: (status: number) => void): Command {
     .action(async (group: string, flags: CacheFlags) => end(await runForgetGroup(group, flags)))
 
   withAdminCommands(program, end)
+  withCacheCommands(program.command('cache'))
+  withIndexCommands(program.command('index'))
   withStoreCommands(program.command('store'), end)
   withSetupCommands(program, end)
   withDemoAndChaosCommands(program, end)

@@ -349,7 +349,7 @@ export class ShardState implements AdmitSinks, PartSink {
   readonly pageReader: PageReader | undefined
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly report: (event: EngineEvent) => void
-  readonly onRecord: ((key: string) => void) | undefined
+  onRecord: ((key: string) => void) | undefined
   /** The records for reading. Entries from here may be copies. */
   readonly table: RecordTable
   /** The same records as mutable objects, for the merge rules. */

@@ -95,6 +95,11 @@ export class Shard {
       : Math.max(version, lastArchivedVersion(horizon, head.key))
   }
 
+  /** Replaces ShardOptions.onRecord. */
+  reportRecordsTo (onRecord: ShardOptions['onRecord']): void {
+    this.#state.onRecord = onRecord
+  }
+
   /** The current time in version units. */
   get now (): number {
     return this.#state.now()

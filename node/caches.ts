@@ -18,11 +18,12 @@ import { Router, Distances } from '../replication/membership/router.js'
 import { WriteForwarder } from '../replication/writes/write-forwarder.js'
 import { LiveConsumers, KeepAlive, type ConsumerContext } from '../pubsub/context.js'
 import { assertNodeName, RequestClient } from '../pubsub/client/request-client.js'
-import type { PlaceChange, RequestBody } from '../pubsub/protocol/requests.js'
+import { changeCatalog, type CatalogOptions } from '../pubsub/admin/catalog-changes.js'
+import type { CatalogChange, PlaceChange, RequestBody } from '../pubsub/protocol/requests.js'
 import type { NodePlace, NodeStatus } from '../pubsub/protocol/status.js'
 import { Cache } from './cache/cache.js'
 import { FieldKinds, type Schema } from './cache/schema.js'
-import { checkPlaceChange } from './config.js'
+import { checkCacheConfig, checkPlaceChange } from './config.js'
 import { drawIncarnation, type NodeContext } from './context.js'
 import { WriteFailures } from './cache/pending-writes.js'
 import { TracedDispatcher } from './cache/write-dispatcher.js'
@@ -64,6 +65,14 @@ export function assertCacheName (name: unknown): asserts name is string {
   throw new TypeError(`cache takes the name of a cache, got ${describe(name)}`)
 }
 
+interface OpenCache {
+  readonly cache: Cache
+  readonly forwarder: WriteForwarder
+  readonly kinds: FieldKinds
+  /** The generation that its name had in the catalog when it was opened. */
+  readonly generation: number
+}
+
 /** Makes caches on demand, each once, and closes them together. */
 export class Caches {
   readonly requests: RequestClient
@@ -74,13 +83,10 @@ export class Caches {
   readonly #clock: HybridClock
   readonly #self: CachesNode | undefined
   readonly #distances: Distances
-  readonly #caches = new Map<
-    string,
-    { readonly cache: Cache, readonly forwarder: WriteForwarder, readonly kinds: FieldKinds }
-  >()
+  readonly #caches = new Map<string, OpenCache>()
 
-  /** The incarnation of this process, which is part of the identity of its operations. */
-  readonly #writer: number
+  /** The id of this process in the caches that it opens, which is part of each operation's id. */
+  #writer: number
   #operations = 0
   readonly #failures: WriteFailures
   #closed = false
@@ -109,6 +115,28 @@ export class Caches {
       limits,
       ...self === undefined ? {} : { self }
     })
+    // A node's own caches are released by the node, when it starts or stops one.
+    if (self === undefined) membership.catalog.onChange(() => this.#releaseDropped())
+  }
+
+  #releaseDropped (): void {
+    const { catalog, members } = this.#membership
+    for (const [name, { generation }] of this.#caches) {
+      const isConfigured = members.values()
+        .some(({ caches: { [name]: it } }) => it !== undefined && it.generation === undefined)
+      if (catalog.isDropped(name, generation) && !isConfigured) this.release(name)
+    }
+  }
+
+  /** Closes a cache, so that the next `get` makes a new one. Its unanswered writes fail. */
+  release (name: string): void {
+    const open = this.#caches.get(name)
+    if (open === undefined) return
+    this.#caches.delete(name)
+    void open.cache.close()
+    open.forwarder.close()
+    // The next one numbers its batches from 1 again. Nodes would take them for repeats.
+    this.#writer = drawIncarnation(this.#context.ports)
   }
 
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */
@@ -145,6 +173,27 @@ export class Caches {
       )
     }
     return timeSlicerOf(ports).atEnd(this.#setReplicas({ cache, replicas }, options))
+  }
+
+  /** See MillpondClient.createCache, and the three methods after it. */
+  changeCatalog (call: string, change: CatalogChange, options: CatalogOptions = {}): Promise<void> {
+    const { cache, type } = change
+    const { limits, ports } = this.#context
+    assertCacheName(cache)
+    assertKnown(options, new Set(['onWait', 'signal']), call)
+    assertFunctions({ onWait: options.onWait })
+    if (options.signal !== undefined) assertSignal(options.signal)
+    const indexes = type === 'index' && { [change.field]: change.kind ?? 'equality' }
+    const given = type === 'create' ? change.config : { ...indexes && { indexes } }
+    const checked = checkCacheConfig(cache, given, limits)
+    // Messages cannot contain undefined.
+    const config = Object.fromEntries(Object.entries(checked).filter(([, it]) => it !== undefined))
+    const changing = async (): Promise<void> => {
+      const [{ id }] = this.#running(cache, type !== 'index')
+      const context = { requests: this.requests, membership: this.#membership, ...ports }
+      await changeCatalog(context, id, type === 'create' ? { ...change, config } : change, options)
+    }
+    return timeSlicerOf(ports).atEnd(changing())
   }
 
   /** See MillpondClient.purge. */
@@ -186,10 +235,15 @@ export class Caches {
     await this.requests.ask(id, 'replicas', asked, this.requests.begin(options))
   }
 
-  /** The nodes that run a cache, the best one to ask first. @throws UnavailableError for none */
-  #running (cache: string) {
+  /**
+   * The nodes that run a cache, the best one to ask first.
+   * @param orAny whether to include the other nodes
+   * @throws UnavailableError for none
+   */
+  #running (cache: string, orAny = false) {
     this.requests.assertOpen()
-    const running = [...this.#membership.members.values()].filter(({ caches }) => cache in caches)
+    const running = [...this.#membership.members.values()]
+      .filter(({ caches }) => orAny || cache in caches)
     // The node with the latest heartbeat is the least likely to be dead. A leaving node is skipped,
     // because it would not pass the change on.
     const [first, ...others] = running.filter(({ weight }) => weight > 0)
@@ -260,7 +314,8 @@ export class Caches {
       ...local === undefined ? {} : { local }
     })
     if (this.#closed) void cache.close()
-    const made = { cache, forwarder, kinds }
+    const generation = this.#membership.catalog.generationOf(name)
+    const made = { cache, forwarder, kinds, generation }
     this.#caches.set(name, made)
     return made
   }

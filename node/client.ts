@@ -1,5 +1,7 @@
 /** A client writes, reads and consumes through the nodes of a cluster, and holds no data itself. */
 import type { PurgeOptions } from '../pubsub/admin/cache-operations.js'
+import type { CatalogOptions } from '../pubsub/admin/catalog-changes.js'
+import type { IndexKind } from '../engine/query/query.js'
 import { settledWithin } from '../engine/async/timers.js'
 import { timeSlicerOf } from '../engine/time-slices.js'
 import { assertNoOptions, type CallOptions } from '../engine/async/call.js'
@@ -17,7 +19,8 @@ import type { ConsumerStatus, NodePlace, NodeStatus } from '../pubsub/protocol/s
 import type { Cache } from './cache/cache.js'
 import type { Schema } from './cache/schema.js'
 import { consumerPartsOf, type ConsumerParts } from './cache/internals.js'
-import { assertUsableCacheName, checkClientConfig, type ClientConfig } from './config.js'
+import { assertUsableCacheName, checkClientConfig, type CacheConfig,
+  type ClientConfig } from './config.js'
 import { assertCacheName, Caches, type StatusOptions, type ForgottenStore } from './caches.js'
 import { openContext, environmentOf, notifyInside, type Environment,
   type Wiring } from './wiring.js'
@@ -81,6 +84,30 @@ export interface MillpondClient {
    *   can be repeated, or with RemoteError if the node refuses, with nothing changed
    */
   setReplicas(cache: string, replicas: number, options?: CallOptions): Promise<void>
+  /**
+   * Creates a cache on every node of the cluster, and resolves when it can be used. Nodes keep it
+   * across restarts, and nodes that start later run it too. If it was created with the same
+   * settings before, the call only waits.
+   * @throws TypeError, ConfigError at once. Rejects with RemoteError if the change is refused, or
+   *   with AbortedError, TimeoutError or UnavailableError, after which the call can be repeated
+   */
+  createCache(cache: string, config?: CacheConfig, options?: CatalogOptions): Promise<void>
+  /**
+   * Deletes a cache that `createCache` made, with all its records and consumer groups. Its handles
+   * are closed in every process. A node that is down deletes its files when it is back.
+   * @throws the errors of `createCache`
+   */
+  dropCache(cache: string, options?: CatalogOptions): Promise<void>
+  /**
+   * Adds an index to a running cache, and resolves when every running node has built it.
+   * @throws the errors of `createCache`
+   */
+  addIndex(cache: string, field: string, kind: IndexKind, options?: CatalogOptions): Promise<void>
+  /**
+   * Removes an index that `addIndex` or `createCache` made.
+   * @throws the errors of `createCache`
+   */
+  dropIndex(cache: string, field: string, options?: CatalogOptions): Promise<void>
   /**
    * Removes the keys and values of all earlier deletes from the files of all nodes, and keeps only
    * a hash and a time of each. It first waits until every consumer group has committed past them,
@@ -243,6 +270,32 @@ class Client implements MillpondClient {
 
   place (node: string, change: PlaceChange, options?: CallOptions): Promise<NodePlace> {
     return this.#caches.place(node, change, options)
+  }
+
+  createCache (cache: string, config: CacheConfig = {}, options?: CatalogOptions): Promise<void> {
+    return this.#caches.changeCatalog('createCache', { type: 'create', cache, config }, options)
+  }
+
+  dropCache (cache: string, options?: CatalogOptions): Promise<void> {
+    return this.#caches.changeCatalog('dropCache', { type: 'drop', cache }, options)
+  }
+
+  addIndex (
+    cache: string,
+    field: string,
+    kind: IndexKind,
+    options?: CatalogOptions
+  ): Promise<void> {
+    if (typeof field !== 'string' || typeof kind !== 'string') {
+      throw new TypeError("addIndex takes a cache, a field, and 'equality' or 'range'")
+    }
+    return this.#caches.changeCatalog('addIndex', { type: 'index', cache, field, kind }, options)
+  }
+
+  dropIndex (cache: string, field: string, options?: CatalogOptions): Promise<void> {
+    if (typeof field !== 'string') throw new TypeError('dropIndex takes a cache and a field')
+    const change = { type: 'index', cache, field, kind: null } as const
+    return this.#caches.changeCatalog('dropIndex', change, options)
   }
 
   purge (cache: string, options?: PurgeOptions): Promise<void> {

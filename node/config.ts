@@ -439,6 +439,8 @@ export const ClientConfig = v.strictObject({
 
 export type NodeConfig = v.InferInput<ReturnType<typeof nodeConfig>>
 export type ClientConfig = v.InferInput<typeof ClientConfig>
+export type CacheConfig = v.InferInput<ReturnType<typeof cacheConfig>>
+type CheckedCache = v.InferOutput<ReturnType<typeof cacheConfig>>
 export type CheckedNodeConfig = v.InferOutput<ReturnType<typeof nodeConfig>> & {
   readonly timing: Timing
 }
@@ -459,16 +461,30 @@ export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeCo
   if (checked.name !== undefined) checkToken('node name', checked.name)
   checkLocation(checked, limits)
   checkRegions(checked, limits)
-  for (const [name, { shards, groups, indexes = {} }] of Object.entries(checked.caches)) {
-    checkToken('cache name', name)
-    checkIndexes(name, Object.keys(indexes), limits)
-    if (groups !== undefined && groups > shards) {
-      throw new ConfigError(
-        `cache ${name}: groups (${groups}) must not be more than shards (${shards})`
-      )
-    }
-  }
+  for (const [name, cache] of Object.entries(checked.caches)) checkCache(name, cache, limits)
   return { ...checked, timing: timingOf(checked.timing) }
+}
+
+/** Checks the settings of one cache. @throws ConfigError as checkNodeConfig does */
+export function checkCacheConfig (name: string, config: unknown, limits: Limits): CheckedCache {
+  rejectReservedNames({ caches: { [name]: config } })
+  const checked = parseSettings(cacheConfig(limits), config)
+  checkCache(name, checked, limits)
+  return checked
+}
+
+function checkCache (
+  name: string,
+  { shards, groups, indexes = {} }: CheckedCache,
+  limits: Limits
+): void {
+  checkToken('cache name', name)
+  checkIndexes(name, Object.keys(indexes), limits)
+  if (groups !== undefined && groups > shards) {
+    throw new ConfigError(
+      `cache ${name}: groups (${groups}) must not be more than shards (${shards})`
+    )
+  }
 }
 
 /** @throws ConfigError naming the setting, its value and what is allowed */

@@ -16,6 +16,9 @@ export type MillpondEvent =
   | PersisterEvent & { readonly cache: string }
   /** A write to the file of this cache has waited for the disk for more than a second. */
   | { readonly type: 'store-slow', readonly cache: string }
+  /** This node has begun to run a cache that was created, or has stopped one that was dropped. */
+  | { readonly type: 'cache-created', readonly cache: string }
+  | { readonly type: 'cache-dropped', readonly cache: string }
   /** The connection to NATS was lost or restored. The first connection is not reported. */
   | {
     readonly type: 'connection',

@@ -9,8 +9,7 @@
 import { resolve } from 'node:path'
 import { ConfigError } from '../engine/errors.js'
 import { timeSlicerOf } from '../engine/time-slices.js'
-import { defaultGroups, type CacheShape } from '../replication/membership/cache-config.js'
-import { openStore, offlineCaches, type OpenedStore } from './replica/open-store.js'
+import { NodeStores } from './replica/node-stores.js'
 import { newClientsOf } from './client.js'
 import { checkNodeConfig, type CheckedNodeConfig, type NodeConfig } from './config.js'
 import { openContext, environmentOf, notifyInside, type Wiring } from './wiring.js'
@@ -33,7 +32,7 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const slicer = timeSlicerOf(ports)
   // Capture these now, because the program may change its wiring or working directory while this
   // function yields.
-  const { openStore: openOwn, network: givenNetwork, onInside } = wiring
+  const { openStore: openOwn, removeStore: removeOwn, network: givenNetwork, onInside } = wiring
   const checked = withAbsoluteDir(checkNodeConfig(config, limits))
   if (openOwn !== undefined) assertOneStore(config)
   const { cluster, nats } = checked
@@ -58,33 +57,27 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
       await context.messenger.transport.close()
     }
   }
-  const own = new Map<string, OpenedStore & { readonly shape: CacheShape }>()
+  const stores = new NodeStores(checked, environment, { openOwn, removeOwn, beforeMigration })
   const undo: Array<() => Promise<void> | void> = []
   try {
-    for (const [cache, shape] of shapesOf(checked)) {
-      environment.metering?.of(cache) // creates its counters before the first event
-      const opened = await slicer.run(() =>
-        openStore(checked, cache, shape, environment, { openOwn, beforeMigration })
-      )
-      own.set(cache, { ...opened, shape })
-      undo.push(() => opened.store.close())
-      if (checked.memoryBudgetBytes !== undefined) assertSpills(opened)
-    }
-    name = checked.name ?? own.values().find(it => it.lastNode !== undefined)?.lastNode ?? name
+    await stores.openAll()
+    const named = stores.open.values().find(({ lastNode }) => lastNode !== undefined)
+    name = checked.name ?? named?.lastNode ?? name
     const context = await slicer.run(connect)
     undo.push(() => context.messenger.transport.close())
     if (slicer.isOver()) await slicer.next()
-    const shelved = openOwn === undefined ? offlineCaches(checked, limits) : undefined
     const withNewClient = isAlone ? undefined : newClientsOf(config, { ...environment, network })
-    const node = new LocalNode(name, { ...checked, shelved }, own, { ...context, withNewClient })
+    const node = new LocalNode(name, checked, stores, { ...context, withNewClient })
     undo.push(() => node.abandon())
     notifyInside(onInside, node.inside)
     await node.join()
-    vitalsOf.set(node, nodeVitals(node, own, environment))
+    vitalsOf.set(node, nodeVitals(node, stores.open, environment))
     environment.metrics?.show(node)
     return node
   } catch (error) {
     await undoAll(undo.reverse(), ports.timers)
+    const open = [...stores.open.keys()].reverse()
+    await undoAll(open.map(cache => () => stores.close(cache)), ports.timers)
     throw error
   }
 }
@@ -102,24 +95,4 @@ function assertOneStore (config: NodeConfig): void {
         'store. Remove one of them'
     )
   }
-}
-
-/**
- * @throws ConfigError if the store cannot take evicted shards, so that the budget cannot be
- *   enforced
- */
-function assertSpills ({ store, identity }: OpenedStore): void {
-  if (identity.durable && store.cold !== undefined) return
-  throw new ConfigError(
-    'memoryBudgetBytes is set, but the node has no disk to evict shards to. Give the node a ' +
-      'dataDir or a store with `cold`, or remove the budget'
-  )
-}
-
-function shapesOf ({ caches }: CheckedNodeConfig): Array<[cache: string, shape: CacheShape]> {
-  return Object.entries(caches).map(([cache, { shards, replicas, groups }]) => [cache, {
-    shards,
-    replicas,
-    groups: groups ?? defaultGroups(shards)
-  }])
 }

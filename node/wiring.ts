@@ -74,6 +74,11 @@ export interface Wiring {
    */
   readonly openStore?: (cache: string) => Store
   /**
+   * Deletes a closed store from `openStore`, because its cache was dropped. Without it, the data
+   * stays, and this node cannot run a later cache of that name.
+   */
+  readonly removeStore?: (cache: string) => void | Promise<void>
+  /**
    * Receives every event of the node or client, in order, each in its own microtask. It may call
    * the node and its caches. If it throws or rejects, that is reported once as a process warning
    * and has no other effect. Default: no listener, and the first failed write of each error code is
@@ -100,7 +105,7 @@ export interface Wiring {
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof Wiring>(['network', 'ports', 'limits', 'openStore',
-  'onEvent', 'tracing', 'metrics', 'signal', 'onInside'])
+  'removeStore', 'onEvent', 'tracing', 'metrics', 'signal', 'onInside'])
 
 /**
  * The methods that each part must have. They are checked up front, so that a mistake does not
@@ -121,7 +126,8 @@ export function environmentOf (wiring: Wiring, call: 'openNode' | 'connect'): En
     if (wiring[part] !== undefined) assertMethods(part, wiring[part], calls)
   }
   const { limits = usualLimits, ports, onEvent, tracing = false, signal } = wiring
-  assertFunctions({ openStore: wiring.openStore, onEvent, onInside: wiring.onInside })
+  const { openStore, removeStore, onInside } = wiring
+  assertFunctions({ openStore, removeStore, onEvent, onInside })
   if (signal !== undefined) assertSignal(signal)
   assertLimits(limits)
   assertBooleans({ tracing })

@@ -172,6 +172,7 @@ export type ReplicationEvent =
    * - `incarnations` removes ended node processes from state vectors.
    * - `scrub` compares replicas.
    * - `split` replaces old shards after a split or merge.
+   * - `catalog` opens, deletes or indexes a cache that was changed on the running cluster.
    */
   | {
     readonly type: 'upkeep-failed',
@@ -183,6 +184,7 @@ export type ReplicationEvent =
       | 'roster'
       | 'groups'
       | 'incarnations'
+      | 'catalog'
       | 'scrub'
       | 'split',
     readonly error: unknown

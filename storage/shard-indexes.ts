@@ -1,60 +1,103 @@
 /**
  * The secondary indexes of a cache's shards. They are created with their shard, so they are
- * complete whenever the shard is.
+ * complete whenever the shard is. An index that is added later is built shard by shard.
  */
 import { heapOfIndexes } from '../engine/cold/heap-size.js'
 import type { Limits } from '../engine/limits.js'
 import { indexed, type Condition, type IndexDeclaration } from '../engine/query/query.js'
-import { SecondaryIndexes, type QueryPage,
+import { commonIndexes, SecondaryIndexes, type QueryPage,
   type QueryPageOptions } from '../engine/query/secondary-index.js'
 import { currentRow, isSetIn, rowWith } from '../engine/record/reading.js'
-import { NO_ROW, type Row } from '../engine/row/row.js'
+import { NO_ROW } from '../engine/row/row.js'
 import type { Shard } from '../engine/shard.js'
+import type { Steps } from '../engine/time-slices.js'
 import type { ShardTable } from './shard-table.js'
 
 const NOTHING: QueryPage = { records: [], next: null, looked: 0, bytes: 0 }
 
 export class ShardIndexes {
-  readonly #declared: IndexDeclaration
-  readonly #fields: readonly string[]
+  /** The indexes that every shard has completely. */
+  #declared: IndexDeclaration
+  /** The indexes that a new shard gets. Those that are not declared yet are being built. */
+  #wanted: IndexDeclaration
   readonly #table: ShardTable
   readonly #limits: Limits
+  readonly #onResized: (shard: number) => void
+  /** The shards in memory, including those that are being hydrated. */
+  readonly #shards = new Map<number, Shard>()
   readonly #indexes = new Map<number, SecondaryIndexes>()
 
-  /** @param declared the fields that can be queried. If there are none, indexes cost nothing */
-  constructor (declared: IndexDeclaration, table: ShardTable, limits: Limits) {
-    this.#declared = declared
-    this.#fields = Object.keys(declared)
+  /**
+   * @param declared the fields that can be queried. If there are none, indexes cost nothing
+   * @param onResized called when a shard has got or lost an index
+   */
+  constructor (
+    declared: IndexDeclaration,
+    table: ShardTable,
+    limits: Limits,
+    onResized: (shard: number) => void
+  ) {
+    this.#declared = this.#wanted = declared
     this.#table = table
     this.#limits = limits
+    this.#onResized = onResized
+  }
+
+  get declared (): IndexDeclaration {
+    return this.#declared
+  }
+
+  /** Creates the indexes of a new, empty shard. */
+  begin (shard: Shard): void {
+    this.#shards.set(shard.shard, shard)
+    this.#indexes.delete(shard.shard)
+    if (Object.keys(this.#wanted).length > 0) this.#attach(shard, this.#wanted)
   }
 
   /**
-   * Creates the indexes of a new shard.
-   * @param found returns the shard, also while it is being hydrated
-   * @returns a function to call with the key of each record that may have changed
+   * Changes the indexes of all shards, in steps. Those that stay keep answering queries. Only one
+   * call may run at a time.
    */
-  begin (shard: number, found: () => Shard): ((key: string) => void) | undefined {
-    const fields = this.#fields
-    if (fields.length === 0) return undefined
-    const read = (key: string, isNow: boolean): Row => {
-      const resident = found()
-      const head = resident.index.get(key)
-      if (head === undefined) return NO_ROW
-      // Read only the indexed fields: another field may be a set of 100,000 elements.
-      if (!isNow) return rowWith(head, fields)
-      return currentRow(head, head.isPlain ? 0 : resident.now)
+  *declare (wanted: IndexDeclaration): Steps {
+    if (JSON.stringify(wanted) === JSON.stringify(this.#declared)) return
+    this.#declared = commonIndexes(this.#declared, wanted)
+    this.#wanted = wanted
+    for (const shard of [...this.#shards.values()]) {
+      const isKept = (): boolean => this.#shards.get(shard.shard) === shard
+      if (!isKept()) continue
+      if (Object.keys(wanted).length === 0) {
+        shard.reportRecordsTo(undefined)
+        this.#indexes.delete(shard.shard)
+      } else {
+        const indexes = this.#indexes.get(shard.shard) ?? this.#attach(shard, {})
+        const building = indexes.declare(wanted, shard.index.keys())
+        while (isKept() && building.next().done !== true) yield
+      }
+      this.#onResized(shard.shard)
+      yield
     }
+    this.#declared = wanted
+  }
+
+  #attach (shard: Shard, declaration: IndexDeclaration): SecondaryIndexes {
     const indexes = new SecondaryIndexes({
-      declaration: this.#declared,
+      declaration,
       limits: this.#limits,
-      read: key => read(key, true),
-      readExpired: key => read(key, false),
-      isSet: (key, field) => isSetIn(found().index.get(key), field),
-      keyOrder: () => found().keyOrder()
+      read: key => {
+        const head = shard.index.get(key)
+        return head === undefined ? NO_ROW : currentRow(head, head.isPlain ? 0 : shard.now)
+      },
+      // Read only the indexed fields: another field may be a set of 100,000 elements.
+      readExpired: (key, fields) => {
+        const head = shard.index.get(key)
+        return head === undefined ? NO_ROW : rowWith(head, fields)
+      },
+      isSet: (key, field) => isSetIn(shard.index.get(key), field),
+      keyOrder: () => shard.keyOrder()
     })
-    this.#indexes.set(shard, indexes)
-    return key => indexes.touch(key)
+    this.#indexes.set(shard.shard, indexes)
+    shard.reportRecordsTo(key => indexes.touch(key))
+    return indexes
   }
 
   /**
@@ -95,6 +138,7 @@ export class ShardIndexes {
   }
 
   drop (shard: number): void {
+    this.#shards.delete(shard)
     this.#indexes.delete(shard)
   }
 }

@@ -100,7 +100,12 @@ export class ShardSet {
     })
     this.coldMetadata = table.coldMetadata
     this.lineage = table.lineage
-    this.indexes = new ShardIndexes(context.indexes ?? {}, table, limits)
+    this.indexes = new ShardIndexes(
+      context.indexes ?? {},
+      table,
+      limits,
+      shard => this.cold?.account.changed(shard)
+    )
     const digests = this.digests = new GroupDigests({
       limits,
       topology,
@@ -207,8 +212,8 @@ export class ShardSet {
   }
 
   #begin (shard: number, incarnation: number, onEvent = this.#shared.onEvent): Shard {
-    const onRecord = this.indexes.begin(shard, () => begun)
-    const begun: Shard = makeShard(this.#shared, shard, incarnation, { onEvent, onRecord })
+    const begun = makeShard(this.#shared, shard, incarnation, { onEvent })
+    this.indexes.begin(begun)
     return begun
   }
 

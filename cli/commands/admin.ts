@@ -22,7 +22,7 @@ import { writeNdjson } from '../output.js'
 const POLL_OPTIONS = { maxCountAgeMs: intervals.liveCountAgeMs }
 
 /** @returns a function that writes to stderr each reason that it has not been given before */
-function printEachOnce (): (reasons: readonly string[]) => void {
+export function printEachOnce (): (reasons: readonly string[]) => void {
   const printed = new Set<string>()
   return reasons => {
     for (const reason of reasons) {

@@ -302,7 +302,8 @@ export function indexed (
   const names = Object.entries(declaration).map(([field, kind]) => `${field} (${kind})`)
   if (names.length === 0) {
     throw new NotIndexedError(
-      'the cache has no index. Declare the fields to query in its settings, such as indexes: ' +
+      'the cache has no index. Run millpond index add, or declare the fields to query in its ' +
+        'settings, such as indexes: ' +
         `{ ${JSON.stringify(conditions[0]?.field ?? 'country')}: 'equality' }`
     )
   }
@@ -310,7 +311,7 @@ export function indexed (
     `no index covers a condition on ${conditions.map(({ field }) => field).join(', ')}. The ` +
       `indexed fields are ${names.join(', ')}. An equality index covers eq, in and contains, ` +
       'and a range index covers every comparison with numbers and strings. Add a condition on ' +
-      "an indexed field, or declare another index in the cache's settings"
+      'an indexed field, or add an index with millpond index add'
   )
 }
 

@@ -22,6 +22,7 @@ import type { Fields, Value } from '../base/values.js'
 import { LargeMap } from '../collections.js'
 import type { Limits } from '../limits.js'
 import { sizeOfRow, someFieldsIn, type Row } from '../row/row.js'
+import { eachInSteps, finish, type Steps } from '../time-slices.js'
 import { pageOfUnordered, type KeyOrder } from './key-order.js'
 import { comparedSet, indexed, isIndexable, isMetBy, matches, type Condition, type IndexDeclaration,
   type IndexKind, type Scalar } from './query.js'
@@ -212,7 +213,7 @@ export interface SecondaryIndexesOptions {
    * this. Otherwise they would depend on when they were built, and would lack fields that reappear
    * if the clock goes back. Default: `read`.
    */
-  readonly readExpired?: (key: string) => Row
+  readonly readExpired?: (key: string, fields: readonly string[]) => Row
   /** Whether a field that reads as an array is a set. Default: none is. */
   readonly isSet?: (key: string, field: string) => boolean
   /** Gives the sorted keys of the shard (`Shard.keyOrder`). Default: there are none. */
@@ -248,6 +249,11 @@ export interface QueryPage {
  */
 export const MAX_UNINDEXED_KEYS = 256
 
+/** The indexes that both declare, with the same kind. */
+export function commonIndexes (a: IndexDeclaration, b: IndexDeclaration): IndexDeclaration {
+  return Object.fromEntries(Object.entries(a).filter(([field, kind]) => b[field] === kind))
+}
+
 /** What the indexes of a shard hold, summed over the fields. */
 export interface IndexCounts {
   readonly keys: number
@@ -255,14 +261,14 @@ export interface IndexCounts {
 }
 
 export class SecondaryIndexes {
-  readonly declaration: IndexDeclaration
+  #declaration: IndexDeclaration = {}
   readonly #limits: Limits
   readonly #read: (key: string) => Row
-  readonly #readExpired: (key: string) => Row
+  readonly #readExpired: NonNullable<SecondaryIndexesOptions['readExpired']>
   readonly #isSet: (key: string, field: string) => boolean
   readonly #keyOrder: SecondaryIndexesOptions['keyOrder']
-  readonly #fields: ReadonlyMap<string, FieldIndex>
-  readonly #indexed: ReadonlySet<string>
+  /** Includes the indexes that are being built. */
+  readonly #fields = new Map<string, FieldIndex>()
   readonly #touched = new Set<string>()
   /**
    * The last condition that was found to have many candidates. It affects only costs, not results.
@@ -272,15 +278,31 @@ export class SecondaryIndexes {
   constructor (options: SecondaryIndexesOptions) {
     const { declaration, read, readExpired = read, isSet = () => false, limits } = options
     this.#limits = limits
-    this.declaration = declaration
     this.#read = read
     this.#isSet = isSet
     this.#keyOrder = options.keyOrder
     this.#readExpired = readExpired
-    this.#indexed = new Set(Object.keys(declaration))
-    this.#fields = new Map(
-      Object.entries(declaration).map(([field, kind]) => [field, new FieldIndex(kind, limits)])
-    )
+    finish(this.declare(declaration, []))
+  }
+
+  /** The indexes that are complete, and so can answer queries. */
+  get declaration (): IndexDeclaration {
+    return this.#declaration
+  }
+
+  /**
+   * Removes the indexes that are no longer wanted, and builds the new ones in steps.
+   * @param keys of all records. Later changes must arrive through `touch`
+   */
+  *declare (wanted: IndexDeclaration, keys: Iterable<string>): Steps {
+    const kept = this.#declaration = commonIndexes(this.#declaration, wanted)
+    const added = Object.entries(wanted).filter(([field]) => !Object.hasOwn(kept, field))
+    for (const field of this.#fields.keys()) {
+      if (!Object.hasOwn(kept, field)) this.#fields.delete(field)
+    }
+    for (const [field, kind] of added) this.#fields.set(field, new FieldIndex(kind, this.#limits))
+    if (added.length > 0) yield* eachInSteps(keys, this.#limits, key => this.touch(key))
+    this.#declaration = wanted
   }
 
   /** Notes that the record may have changed. */
@@ -295,9 +317,12 @@ export class SecondaryIndexes {
    */
   refresh (): number {
     const touched = [...this.#touched]
+    if (touched.length === 0) return 0
     this.#touched.clear()
+    const fields = [...this.#fields.keys()]
+    const wanted = new Set(fields)
     for (const key of touched) {
-      this.update(key, someFieldsIn(this.#readExpired(key), this.#indexed))
+      this.update(key, someFieldsIn(this.#readExpired(key, fields), wanted))
     }
     return touched.length
   }

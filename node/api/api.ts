@@ -102,10 +102,20 @@ export class Api {
   constructor (options: ApiOptions) {
     this.#options = options
     this.#operations = operationsOf(options.limits)
-    for (const cache of options.caches) {
-      const parts = consumerPartsOf.get(cache) as ConsumerParts
-      const records = new RecordCalls(cache, parts.readers, options.maxBytes)
-      this.#caches.set(cache.name, { cache, parts, records })
+    for (const cache of options.caches) this.add(cache)
+  }
+
+  add (cache: Cache): void {
+    const parts = consumerPartsOf.get(cache) as ConsumerParts
+    const records = new RecordCalls(cache, parts.readers, this.#options.maxBytes)
+    this.#caches.set(cache.name, { cache, parts, records })
+  }
+
+  /** Call it before the cache closes, which ends its consumers. */
+  remove (cache: string): void {
+    this.#caches.delete(cache)
+    for (const [key, session] of this.#sessions) {
+      if (key.startsWith(`${cache} `)) void session.discard()
     }
   }
 

@@ -27,7 +27,19 @@ export interface ApiHost {
   readonly node: string
   readonly limits: Limits
   readonly ports: Ports
-  readonly caches: ReadonlyArray<{ readonly cache: Cache, readonly hints: HintPublisher }>
+  readonly caches: readonly HostedCache[]
+}
+
+export interface HostedCache {
+  readonly cache: Cache
+  readonly hints: HintPublisher
+}
+
+export interface ApiService {
+  add(hosted: HostedCache): void
+  remove(cache: string): void
+  /** Requests in progress are still answered. */
+  stop(): void
 }
 
 /** Room for the headers of an error, which count against `max_payload`. */
@@ -59,15 +71,14 @@ export async function requestApi (
   return { status, body: data, problem: headers.get(ServiceErrorHeader) }
 }
 
-/** @returns a function that stops the service. Requests in progress are still answered */
-export function serveApi (nats: NatsAccess, host: ApiHost): () => void {
+export function serveApi (nats: NatsAccess, host: ApiHost): ApiService {
   const { cluster, node, limits, ports } = host
   const subjects = apiSubjectsOf(cluster)
   const api = new Api({
     node,
     limits,
     ports,
-    caches: host.caches.map(({ cache }) => cache),
+    caches: [],
     maxBytes: () => maxApiBytes(nats),
     forward: (to, { cache, operation, group = '', body }, timeoutMs) =>
       requestApi(nats, subjects.forwarded(to, cache, operation, group), body, timeoutMs)
@@ -83,12 +94,21 @@ export function serveApi (nats: NatsAccess, host: ApiHost): () => void {
     if (!isConsumerOperation(operation)) return
     void answer(message, { cache, operation, group, isForwarded: true })
   })
-  // These come before the subscriptions for discovery, which are then the first to give way.
-  for (const { cache } of host.caches) link.listenForEndpoints(subjects.call(cache.name, '>'))
+  /** By cache, the function that stops serving it. */
+  const served = new Map<string, () => void>()
+  const serve = ({ cache, hints }: HostedCache): void => {
+    api.add(cache)
+    const drain = link.listenForEndpoints(subjects.call(cache.name, '>'))
+    const stopNotifying = notifyOfChanges(nats, subjects.changed(cache.name), cache, hints)
+    served.set(cache.name, () => {
+      drain()
+      stopNotifying()
+    })
+  }
 
   const stats = new Map<string, EndpointStats>()
   const addEndpoints = (service: Service): void => {
-    for (const { cache: { name: cache } } of host.caches) {
+    for (const cache of served.keys()) {
       for (const operation of OPERATION_NAMES) {
         const hasGroup = isConsumerOperation(operation)
         const subject = subjects.call(cache, operation, hasGroup ? '*' : undefined)
@@ -111,22 +131,37 @@ export function serveApi (nats: NatsAccess, host: ApiHost): () => void {
       }
     }
   }
-  void new Svcm(link.asConnection()).add({
-    name: SERVICE_NAME,
-    version: readVersion(),
-    queue: QUEUE,
-    description: 'Writes, reads and consumer groups of Millpond caches, in JSON',
-    metadata: { cluster, node },
-    statsHandler: async endpoint => showStats(endpoint, stats.get(endpoint.subject))
-  }).then(addEndpoints)
+  // The library cannot remove an endpoint, so each change of the caches registers a new service.
+  const announce = (): void =>
+    void new Svcm(link.newConnection()).add({
+      name: SERVICE_NAME,
+      version: readVersion(),
+      queue: QUEUE,
+      description: 'Writes, reads and consumer groups of Millpond caches, in JSON',
+      metadata: { cluster, node },
+      statsHandler: async endpoint => showStats(endpoint, stats.get(endpoint.subject))
+    }).then(addEndpoints)
 
-  const notifiers = host.caches.map(({ cache, hints }) =>
-    notifyOfChanges(nats, subjects.changed(cache.name), cache, hints)
-  )
-  return () => {
-    link.drain()
-    api.close()
-    for (const stop of notifiers) stop()
+  // These come before the subscriptions for discovery, which are then the first to give way.
+  for (const hosted of host.caches) serve(hosted)
+  announce()
+  return {
+    add (hosted) {
+      link.stopDiscovery()
+      serve(hosted)
+      announce()
+    },
+    remove (cache) {
+      served.get(cache)?.()
+      served.delete(cache)
+      api.remove(cache)
+      announce()
+    },
+    stop () {
+      link.drain()
+      api.close()
+      for (const stop of served.values()) stop()
+    }
   }
 }
 
@@ -149,23 +184,36 @@ function showStats (endpoint: object, counted: EndpointStats | undefined): undef
 
 /** The subscriptions and replies of the service. */
 class ServiceLink {
-  readonly #drains: Array<() => Promise<void>> = []
+  readonly #drains = new Set<() => void>()
+  readonly #discovery: Array<() => void> = []
   /** By subject, which ends with `*` if it has a consumer group. */
   readonly #endpoints = new Map<string, (message: PlainMessage) => void>()
   #isDrained = false
 
   constructor (private readonly nats: NatsAccess) {}
 
-  /** A message is dropped if its reply would go to a subject that the sender may be denied. */
-  listen (pattern: string, queue: string | undefined, handle: (it: PlainMessage) => void): void {
-    if (this.#isDrained) return
-    this.#drains.push(this.nats.listen(pattern, queue, message => {
+  /**
+   * A message is dropped if its reply would go to a subject that the sender may be denied.
+   * @returns a function that drains the subscription
+   */
+  listen (
+    pattern: string,
+    queue: string | undefined,
+    handle: (it: PlainMessage) => void
+  ): () => void {
+    if (this.#isDrained) return () => {}
+    const drain = this.nats.listen(pattern, queue, message => {
       if (mayAnswerOn(message.reply ?? '', message.subject)) handle(message)
-    }))
+    })
+    const drainOnce = (): void => {
+      if (this.#drains.delete(drainOnce)) void drain()
+    }
+    this.#drains.add(drainOnce)
+    return drainOnce
   }
 
-  listenForEndpoints (pattern: string): void {
-    this.listen(pattern, QUEUE, message => {
+  listenForEndpoints (pattern: string): () => void {
+    return this.listen(pattern, QUEUE, message => {
       const { subject, reply = '' } = message
       const handle = this.#endpoints.get(subject) ??
         this.#endpoints.get(`${subject.slice(0, subject.lastIndexOf('.'))}.*`)
@@ -188,11 +236,19 @@ class ServiceLink {
 
   drain (): void {
     this.#isDrained = true
-    for (const drain of this.#drains) void drain()
+    for (const drain of this.#drains) drain()
   }
 
-  /** The part of a connection that the library uses. It never closes, so only `drain` stops it. */
-  asConnection (): ConstructorParameters<typeof Svcm>[0] {
+  stopDiscovery (): void {
+    for (const drain of this.#discovery.splice(0)) drain()
+  }
+
+  /**
+   * The part of a connection that the library uses. It never closes, so only `drain` or the next
+   * call stops it.
+   */
+  newConnection (): ConstructorParameters<typeof Svcm>[0] {
+    this.stopDiscovery()
     const closed = new Promise<void>(() => {})
     type Options = { queue?: string, callback: (error: null, message: object) => unknown }
     const subscribe = (pattern: string, { queue = '', callback }: Options): object => {
@@ -203,7 +259,7 @@ class ServiceLink {
         callback(null, { subject, reply, data, respond })
       }
       if (queue === QUEUE) this.#endpoints.set(pattern, handle)
-      else this.listen(pattern, undefined, handle)
+      else this.#discovery.push(this.listen(pattern, undefined, handle))
       return { closed }
     }
     return { closed: () => closed, subscribe } as unknown as ConstructorParameters<typeof Svcm>[0]

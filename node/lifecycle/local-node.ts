@@ -16,7 +16,6 @@ import type { Timer, Timers } from '../../engine/ports.js'
 import { finish, timeSlicerOf, type SlicerPorts, type Steps,
   type TimeSlicer } from '../../engine/time-slices.js'
 import { fullHeartbeatEveryMs, helloLingerMs, joinWaitMs } from '../../engine/timing.js'
-import { Topology } from '../../engine/topology/topology.js'
 import type { RequestClient } from '../../pubsub/client/request-client.js'
 import type { NodeStatus } from '../../pubsub/protocol/status.js'
 import type { DeadLetterCache } from '../../pubsub/server/dead-letters.js'
@@ -28,23 +27,21 @@ import { conflictBetween, isCompatibleConfig,
 import type { Member } from '../../replication/membership/heartbeat.js'
 import { Membership } from '../../replication/membership/membership.js'
 import { natsAccessOf } from '../../replication/nats/nats-transport.js'
-import { repairRateLimiterOf } from '../../replication/peers/repair-rate-limiter.js'
 import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import type { Replicator } from '../../replication/replicator.js'
-import { MemoryBudget } from '../../storage/spilling/memory-budget.js'
-import type { ApiHost } from '../api/nats-service.js'
+import type { ApiHost, ApiService } from '../api/nats-service.js'
 import type { Cache } from '../cache/cache.js'
 import type { Schema } from '../cache/schema.js'
 import { assertCacheName, Caches, type StatusOptions } from '../caches.js'
-import { regionsOf, type CheckedNodeConfig } from '../config.js'
+import type { CheckedNodeConfig } from '../config.js'
 import { drawIncarnation, undoAll, type NodeContext } from '../context.js'
-import type { MillpondEvent } from '../events.js'
-import { CacheReplica } from '../replica/cache-replica.js'
-import type { OpenedStore } from '../replica/open-store.js'
-import { defaultBudgetBytes } from '../system.js'
+import type { CacheReplica } from '../replica/cache-replica.js'
+import type { NodeStores } from '../replica/node-stores.js'
 import type { Inside } from '../wiring.js'
+import { CatalogRequests } from './catalog-requests.js'
 import { NodeServer, replicatorOf } from './node-server.js'
 import { Departures, NodeSelf, nodeStatus, PlaceChanges } from './node-state.js'
+import { RunningCaches } from './running-caches.js'
 
 /*
  * Sends the other nodes of a cache the names of the caches in which its consumer groups keep dead
@@ -194,7 +191,7 @@ export interface ShutdownParts {
   readonly self: NodeSelf
   readonly membership: Membership
   readonly caches: Caches
-  readonly replicas: ReadonlyMap<string, CacheReplica>
+  readonly running: RunningCaches
   readonly serving: NodeServer
   readonly readiness: Readiness
   /** Stops taking requests for the public API. */
@@ -238,8 +235,9 @@ class Shutdown {
 
   async #close (): Promise<void> {
     const { messenger } = this.#context
-    const { caches, membership } = this.#parts
-    const replicas = [...this.#parts.replicas.values()]
+    const { caches, membership, running } = this.#parts
+    const replicas = [...running.replicas.values()]
+    const changesEnded = running.close()
     const steps = runAllStepsInOrder([
       // The wait is bounded, because others wait for the data of this node.
       () => caches.close(defaultWriteTimeoutMs(membership.pace)),
@@ -247,6 +245,7 @@ class Shutdown {
       ...replicas.map(replica => () => replica.stop()),
       () => membership.close(),
       () => runAllStepsConcurrently(replicas.map(replica => () => replica.close())),
+      () => changesEnded,
       () => messenger.close(),
       () => messenger.transport.close()
     ])
@@ -262,7 +261,7 @@ class Shutdown {
    * @param incarnation that of the other process
    */
   giveWay (incarnation: number): void {
-    const { self, membership, replicas, serving } = this.#parts
+    const { self, membership, running: { replicas }, serving } = this.#parts
     const { name } = self
     if (this.#nameTaken !== undefined || this.hasBegun) return
     this.#nameTaken = cause =>
@@ -290,7 +289,7 @@ class Shutdown {
   /** Lets the others take over what this node holds (SPEC R23). */
   async #drain (): Promise<void> {
     const { timing: { drainTimeoutMs }, onEvent } = this.#context
-    const { self, membership, replicas } = this.#parts
+    const { self, membership, running: { replicas } } = this.#parts
     if (drainTimeoutMs === 0) return
     self.markLeaving()
     membership.heartbeatSoon()
@@ -311,10 +310,11 @@ class Shutdown {
    * Cleans up after a failed join. The node sends and writes nothing, and frees all that it can.
    */
   async abandon (): Promise<void> {
-    const { membership, replicas } = this.#parts
+    const { membership, running } = this.#parts
     await undoAll([
       () => membership.close(),
-      ...[...replicas.values()].map(replica => () => replica.abandon()),
+      () => running.close(),
+      ...[...running.replicas.values()].map(replica => () => replica.abandon()),
       () => this.#context.messenger.close()
     ], this.#context.ports.timers)
   }
@@ -478,54 +478,30 @@ export interface MillpondNode {
   close(none?: never): Promise<void>
 }
 
-/** Settings and store of each cache that a node runs, by name. */
-export type NodeCaches = ReadonlyMap<
-  string,
-  OpenedStore & { readonly shape: CacheShape }
->
-
-export interface LocalNodeConfig extends CheckedNodeConfig {
-  /**
-   * The caches that have a store on this node but are not configured, each with the id of that
-   * store. Undefined if they cannot be determined.
-   */
-  readonly shelved: Array<[cache: string, store: string]> | undefined
-}
-
 export class LocalNode implements MillpondNode {
   readonly name: string
-  readonly #config: LocalNodeConfig
-  readonly #stores: NodeCaches
+  readonly #config: CheckedNodeConfig
+  readonly #stores: NodeStores
   readonly #context: NodeContext
   readonly #self: NodeSelf
-  readonly #clock: HybridClock
   readonly #membership: Membership
   readonly #departures: Departures
-  readonly #replicas = new Map<string, CacheReplica>()
-  readonly #replicators = new Map<string, Replicator>()
+  readonly #running: RunningCaches
   readonly #caches: Caches
   readonly #readiness: Readiness
   readonly #placeChanges: PlaceChanges
   readonly #server: NodeServer
   readonly #shutdown: Shutdown
-  #stopApi: (() => void) | undefined
+  #api: ApiService | undefined
 
-  constructor (
-    name: string,
-    config: LocalNodeConfig,
-    stores: NodeCaches,
-    context: NodeContext
-  ) {
+  constructor (name: string, config: CheckedNodeConfig, stores: NodeStores, context: NodeContext) {
     const { limits, ports } = context
-    const { shelved } = config
     this.name = name
     this.#config = config
     this.#stores = stores
     this.#context = context
     const incarnation = drawIncarnation(ports)
     const self = this.#self = new NodeSelf(name, incarnation, config)
-    const replicas = this.#replicas
-    const replicators = this.#replicators
     const membership = this.#membership = new Membership(context, {
       get id () {
         return self.id
@@ -536,30 +512,41 @@ export class LocalNode implements MillpondNode {
         weight: self.weight,
         ...self.zone !== undefined && { zone: self.zone },
         ...self.host !== undefined && { host: self.host },
-        ...shelved === undefined ? {} : { shelved },
-        caches: Object.fromEntries(
-          [...replicas].map(([cache, { replicator, splits, stats }]) => [
-            cache,
-            { ...replicator.describe(), ...splits.heartbeatFields, stats }
-          ])
-        )
+        ...stores.shelved === undefined ? {} : { shelved: stores.shelved },
+        caches: running.describe()
       })
     })
     this.#departures = new Departures(membership, it => replicas.has(it), ports.clock, limits)
-    const clock = this.#clock = new HybridClock(ports.clock, limits, membership.time)
+    const clock = new HybridClock(ports.clock, limits, membership.time)
     const readiness = this.#readiness = new Readiness(ports, () => this.waitsFor)
+    const running: RunningCaches = this.#running = new RunningCaches(context, {
+      config,
+      stores,
+      self,
+      membership,
+      clock,
+      onEvent: ({ type }) => {
+        if (type === 'store-committed') placeChanges.save()
+        if (type === 'group-phase' || type === 'store-committed') readiness.check()
+      },
+      onChange: cache => this.#onCacheChange(cache)
+    })
+    const { replicas, replicators } = running
     // the peer may not run a cache that this node waits for
     membership.onHeartbeat(() => readiness.check())
     const placeChanges = this.#placeChanges = new PlaceChanges(context, {
       self,
       membership,
       replicators,
-      stores: [...stores.values()].map(({ store }) => store)
+      // A cache from the catalog may be dropped, and its store with it.
+      stores: Object.keys(config.caches).map(cache => stores.get(cache).store)
     })
+    const catalog = new CatalogRequests({ config, limits, self, membership, running, stores })
     const requests = new RequestServer({
       replicatorOf: cache => replicatorOf(replicators, name, cache),
       status: maxCountAgeMs => this.#status(maxCountAgeMs),
       place: change => placeChanges.change(change),
+      catalog: request => catalog.answer(request),
       splitsOf: cache => (replicas.get(cache) as CacheReplica).splits,
       setReplicas: (cache, count) => replicas.get(cache)?.replicaChanges.change(count),
       deadLetterCachesOf: cache => (replicas.get(cache) as CacheReplica).deadLetterCaches,
@@ -581,11 +568,29 @@ export class LocalNode implements MillpondNode {
       self,
       membership,
       caches,
-      replicas,
+      running,
       serving: server,
       readiness,
-      stopApi: () => this.#stopApi?.()
+      stopApi: () => this.#api?.stop()
     })
+  }
+
+  get #replicas (): ReadonlyMap<string, CacheReplica> {
+    return this.#running.replicas
+  }
+
+  get #replicators (): ReadonlyMap<string, Replicator> {
+    return this.#running.replicators
+  }
+
+  #onCacheChange (name: string): void {
+    const replica = this.#replicas.get(name)
+    if (replica === undefined) this.#api?.remove(name)
+    this.#caches.release(name)
+    if (replica !== undefined) {
+      this.#api?.add({ cache: this.#caches.get(name), hints: replica.hints })
+    }
+    this.#readiness.check()
   }
 
   /** The validated settings. */
@@ -610,8 +615,7 @@ export class LocalNode implements MillpondNode {
     this.#placeChanges.load()
     // Replicas answer presence probes (replication/membership/presence-probe.ts). They are created
     // first, so that a node which is leaving now learns that this one is about to join.
-    this.#makeReplicas()
-    for (const replica of this.#replicas.values()) replica.readMetadata()
+    this.#running.prepare()
     // The modules of the public API are loaded while the node waits anyway.
     const servesApi = this.#config.api && this.#config.nats !== undefined
     const loading = servesApi ? import('../api/nats-service.js') : undefined
@@ -619,12 +623,12 @@ export class LocalNode implements MillpondNode {
     await listenForPeers(this.#context, this.#membership)
     const api = loading && await loading
     this.#assertCanJoin()
-    for (const replica of this.#replicas.values()) await replica.load()
+    await this.#running.load()
     this.#assertCanJoin() // others may have joined meanwhile
     // From here on, the cluster can no longer reject this node.
-    for (const { writeSettings } of this.#stores.values()) writeSettings(this.name)
+    for (const cache of this.#replicas.keys()) this.#stores.get(cache).writeSettings(this.name)
     this.#placeChanges.save()
-    for (const replica of this.#replicas.values()) replica.resumeGroups()
+    this.#running.resume()
     this.#server.start()
     transport.onConnection(connected => {
       onEvent({ type: 'connection', connected })
@@ -632,14 +636,14 @@ export class LocalNode implements MillpondNode {
       this.#membership.hello() // the next heartbeats show which messages were lost meanwhile
       this.#membership.heartbeatSoon()
     })
-    for (const replicator of this.#replicators.values()) replicator.start()
+    this.#running.start()
     this.#membership.start()
     shareDeadLetterCaches(this.#membership, this.#replicas, this.#caches.requests)
     const anyCount = { maxCountAgeMs: Number.MAX_SAFE_INTEGER }
     void this.#departures.adopt(this.name, peer => this.#caches.statusOf(peer, anyCount))
     this.#readiness.check()
     const nats = natsAccessOf(transport)
-    if (nats !== undefined) this.#stopApi = api?.serveApi(nats, this.#apiHost())
+    if (nats !== undefined) this.#api = api?.serveApi(nats, this.#apiHost())
   }
 
   #apiHost (): ApiHost {
@@ -652,52 +656,16 @@ export class LocalNode implements MillpondNode {
 
   #assertCanJoin (): void {
     if (this.#context.messenger.denial !== undefined) throw this.#context.messenger.denial
+    const running = [...this.#stores.open].filter(([cache]) => this.#replicas.has(cache))
     assertCanJoin(
       {
         name: this.name,
         cluster: this.#config.cluster,
-        shapes: new Map([...this.#stores].map(([cache, { shape }]) => [cache, shape])),
-        stores: new Map([...this.#stores].map(([cache, { identity }]) => [cache, identity.id]))
+        shapes: new Map(running.map(([cache, { shape }]) => [cache, shape])),
+        stores: new Map(running.map(([cache, { identity }]) => [cache, identity.id]))
       },
       this.#membership
     )
-  }
-
-  #makeReplicas (): void {
-    const shards = [...this.#stores.values()].reduce((sum, { shape }) => sum + shape.shards, 0)
-    const shared = new MemoryBudget(this.#config.memoryBudgetBytes ?? defaultBudgetBytes(), shards)
-    const rates = repairRateLimiterOf(this.#context, this.#config.repair)
-    for (const [cache, { shape, store, identity, migrated }] of this.#stores) {
-      // A migrated store is not a new cache, and has its own rule for which nodes it waits for.
-      const defaultNodes = this.#config.nats === undefined || migrated !== undefined
-        ? 1
-        : shape.replicas
-      const context = {
-        ...this.#context,
-        onEvent: (event: MillpondEvent) => {
-          this.#context.onEvent(event)
-          if (event.type === 'store-committed') this.#placeChanges.save()
-          if (event.type === 'group-phase' || event.type === 'store-committed') {
-            this.#readiness.check()
-          }
-        },
-        cache,
-        shape,
-        topology: new Topology(shape),
-        self: this.#self,
-        store: identity,
-        expectNodes: this.#config.expectNodes ?? defaultNodes,
-        migrated,
-        membership: this.#membership,
-        rates,
-        regions: regionsOf(this.#config, cache)
-      }
-      const indexes = this.#config.caches[cache]?.indexes
-      const budget = identity.durable ? shared : undefined
-      const replica = new CacheReplica(context, { store, clock: this.#clock, indexes, budget })
-      this.#replicas.set(cache, replica)
-      this.#replicators.set(cache, replica.replicator)
-    }
   }
 
   cache<const S extends Schema = Schema> (name: string, schema?: S): Cache<S> {
@@ -722,7 +690,7 @@ export class LocalNode implements MillpondNode {
       departures: this.#departures,
       replicas: this.#replicas,
       caches: this.#caches,
-      shelved: this.#config.shelved?.map(([cache]) => cache) ?? []
+      shelved: this.#stores.shelved?.map(([cache]) => cache) ?? []
     }, maxCountAgeMs)
   }
 
@@ -731,7 +699,7 @@ export class LocalNode implements MillpondNode {
     for (const { readiness: { waitsFor } } of this.#replicators.values()) {
       if (waitsFor !== undefined) return waitsFor
     }
-    return undefined
+    return this.#running.waitsFor
   }
 
   whenReady (options: CallOptions = {}): Promise<void> {

@@ -15,7 +15,7 @@ import type { Transport } from '../../replication/transport/transport.js'
 import type { LagSample, StoreSize } from '../observe/metric-definitions.js'
 import type { Vitals } from '../observe/metrics.js'
 import type { Environment, Inside } from '../wiring.js'
-import type { LocalNode, NodeCaches } from './local-node.js'
+import type { LocalNode } from './local-node.js'
 
 /*
  * Samples the lag of consumer groups for a node's metrics. A sample goes through all unread
@@ -87,7 +87,8 @@ export class LagSampler {
       const measurements = this.#measurements.get(cache) ?? monitor(cache)
       this.#measurements.set(cache, measurements)
       const { done, value } = await measurements.next()
-      if (done === true) return // the node is closing
+      // The node is closing, or the cache was dropped.
+      if (done === true) return void this.#measurements.delete(cache)
       const groups = value.sort((a, b) => b.lag.ageMs - a.lag.ageMs).slice(0, limits.maxStatusItems)
       this.#samples.set(cache, { cache, groups, atMs: clock.wallMs() })
     } catch {
@@ -117,9 +118,9 @@ export function storeSizes (
   timers: Timers,
   read = sizeOfStore
 ): () => Promise<StoreSize[]> {
-  const paths = [...stores].flatMap(([cache, { path }]) => path ? [{ cache, path }] : [])
   let isReading = false
   return async () => {
+    const paths = [...stores].flatMap(([cache, { path }]) => path ? [{ cache, path }] : [])
     const sizes: StoreSize[] = []
     if (isReading || paths.length === 0) return sizes
     const readAll = async (): Promise<void> => {
@@ -144,7 +145,7 @@ async function sizeOfStore (path: string): Promise<Omit<StoreSize, 'cache'>> {
 
 export function nodeVitals (
   node: LocalNode,
-  stores: NodeCaches,
+  stores: Parameters<typeof storeSizes>[0],
   { ports, limits, metrics }: Environment
 ): Vitals {
   const { messenger, membership, replicas } = node.inside

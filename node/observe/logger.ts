@@ -120,6 +120,8 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'scrub-repaired':
     case 'store-recovered':
       return 'warn'
+    case 'cache-created':
+    case 'cache-dropped':
     case 'place-changed':
     case 'replicas-changed':
     case 'shards-changed':

@@ -402,6 +402,8 @@ export function countEvent (event: MillpondEvent, count: Count): void {
     case 'connection-problem':
     case 'waiting-for-nats':
       return count('millpond_connection_problems_total')
+    case 'cache-created':
+    case 'cache-dropped':
     case 'place-changed':
     case 'replicas-changed':
     case 'shards-changed':

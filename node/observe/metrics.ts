@@ -123,7 +123,8 @@ const LABEL_VALUES: { readonly [name in CounterName]?: readonly string[] } = {
     groups: 0,
     incarnations: 0,
     scrub: 0,
-    split: 0
+    split: 0,
+    catalog: 0
   }),
   millpond_scrub_differences_total: valuesOf<ValueOf<'scrub-differs', 'verdict'>>({
     outvoted: 0,

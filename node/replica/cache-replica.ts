@@ -228,8 +228,10 @@ class WriterNames {
 export interface CacheReplicaParts {
   readonly store: Store
   readonly clock: HybridClock
-  /** The fields that queries can ask for. Default: none. */
-  readonly indexes: IndexDeclaration | undefined
+  /** The fields that queries can ask for. */
+  readonly indexes: IndexDeclaration
+  /** The incarnation id of new entries. Default: that of this process. */
+  readonly writer?: number | undefined
   /**
    * The node's budget. Undefined if the store is in memory, because eviction would free nothing.
    */
@@ -258,7 +260,6 @@ export class CacheReplica {
   readonly writers: WriterNames
   readonly #traffic: Traffic
   readonly #counts: RecordCounts
-  readonly #indexes: IndexDeclaration | undefined
   readonly #store: Store
   readonly #persister: Persister
   readonly #damage: DamageMarker
@@ -276,10 +277,10 @@ export class CacheReplica {
 
   constructor (
     context: CacheReplicaContext,
-    { store, clock, indexes, budget }: CacheReplicaParts
+    { store, clock, indexes, budget, writer }: CacheReplicaParts
   ) {
     const { cache, topology, self, limits, ports, timing, onEvent } = context
-    const { incarnation } = self
+    const incarnation = writer ?? self.incarnation
     this.#store = store
     this.#limits = context.limits
     this.#incarnation = incarnation
@@ -337,7 +338,7 @@ export class CacheReplica {
           tombstoneMinAgeMs: timing.tombstoneMinAgeMs,
           store,
           drawIncarnation: () => drawIncarnation(ports),
-          ...indexes === undefined ? {} : { indexes },
+          indexes,
           onEvent: event => {
             if (event.type === 'shard-damaged') damage.reported(event.shard)
             onEvent({ ...event, cache })
@@ -362,7 +363,6 @@ export class CacheReplica {
       }
     })
     const { replicator } = this
-    this.#indexes = indexes
     this.#counts = new RecordCounts(ports.clock, limits)
     this.#traffic = new Traffic(
       ports.clock,
@@ -487,7 +487,7 @@ export class CacheReplica {
       ...shape,
       ...totals,
       ...this.#traffic.rates(STATUS_WINDOW_MS),
-      ...Object.keys(this.#indexes ?? {}).length > 0 && { indexes: this.#indexes },
+      ...Object.keys(shards.indexes.declared).length > 0 && { indexes: shards.indexes.declared },
       ...lack === undefined ? {} : { waitsFor: lack },
       ...held.damage !== undefined && { damage: held.damage },
       ...away.size === 0 ? {} : { away: [...away].slice(0, maxStatusItems) },
@@ -524,6 +524,16 @@ export class CacheReplica {
     this.heat.close()
     runAllSteps([() => this.replicator.close(), () => this.hints.close(),
       () => this.#cold?.close()])
+  }
+
+  /** Stops at once and frees its share of the memory budget. Call `abandon` next. */
+  discard (): void {
+    this.splits.close()
+    this.heat.close()
+    this.replicator.abandon()
+    this.hints.abandon()
+    this.#cold?.close()
+    this.#cold?.account.close()
   }
 
   /**

@@ -5,7 +5,7 @@
  * the cluster rejects would leave them behind, and they would contradict the corrected settings at
  * the next start.
  */
-import { readdirSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { messageOf } from '../../engine/base/thrown.js'
@@ -69,6 +69,27 @@ const UNSPLIT = ' (this setting keeps its value from before any split)'
 
 const EXTENSION = '.sqlite'
 
+/** The name of the setting with the generation of a cache from the catalog. */
+export const GENERATION = 'generation'
+
+/** Undefined for a node without a data directory. */
+export function storePathOf (
+  { dataDir }: Pick<CheckedNodeConfig, 'dataDir'>,
+  cache: string
+): string | undefined {
+  return dataDir === undefined ? undefined : join(dataDir, `${cache}${EXTENSION}`)
+}
+
+/** Reads a setting from the file of a cache that is not open. @throws StoreError */
+export function offlineSetting (
+  config: Pick<CheckedNodeConfig, 'dataDir'>,
+  cache: string,
+  name: string
+): string | undefined {
+  const path = storePathOf(config, cache)
+  return path !== undefined && existsSync(path) ? settingIn(path, name) : undefined
+}
+
 /**
  * The caches that have a file in the data directory but are not configured, each with the id of its
  * store. The list is empty for a node without a data directory. A file without an id was never
@@ -86,7 +107,7 @@ export function offlineCaches (
       .map(file => file.slice(0, -EXTENSION.length))
       .filter(name => isToken(name) && !Object.hasOwn(caches, name))
       .flatMap((name): Array<[string, string]> => {
-        const id = settingIn(join(dataDir, `${name}${EXTENSION}`), 'store')
+        const id = offlineSetting({ dataDir }, name, 'store')
         return id === undefined ? [] : [[name, id]]
       })
     return offline.length > maxShelvedCaches ? undefined : offline
@@ -129,18 +150,17 @@ export interface OpenStoreHooks {
 export async function openStore (
   config: CheckedNodeConfig,
   cache: string,
-  shape: CacheShape,
+  shape: CacheShape & { readonly generation?: number | undefined },
   { limits, ports, onEvent }: Environment,
   { openOwn: open, beforeMigration }: OpenStoreHooks
 ): Promise<OpenedStore> {
-  const path = config.dataDir === undefined
-    ? undefined
-    : join(config.dataDir, `${cache}${EXTENSION}`)
+  const path = storePathOf(config, cache)
   const facts = {
     cluster: config.cluster,
     cache,
     shards: String(shape.shards),
-    groups: String(shape.groups)
+    groups: String(shape.groups),
+    ...shape.generation !== undefined && { [GENERATION]: String(shape.generation) }
   }
   const onSlow = (): void => onEvent({ type: 'store-slow', cache })
   const store = open !== undefined

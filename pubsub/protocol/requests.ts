@@ -19,6 +19,7 @@ import { TombstoneChunk, TombstonesAfter } from '../../replication/peers/peer-pr
 import { ChangeTraces } from './codecs.js'
 import { Assignment, heartbeatSchema, ReplayedLetter, SeatedMember,
   termsSchema } from './membership.js'
+import { CatalogEntries } from '../../replication/membership/catalog.js'
 import { NodePlace, NodeStatus } from './status.js'
 
 /* The reply to the request `heat`: the load of each shard of one node, and its hottest keys. */
@@ -70,6 +71,19 @@ export function capacityOfReply (
 ): number {
   return Math.min(limits.maxPollReplyBytes, Math.max(1, asked.maxBytes ?? Infinity))
 }
+
+/** node/lifecycle/catalog-requests.ts checks the names and `config`. A null `kind` drops. */
+const CatalogChange = v.variant('type', [
+  v.object({ type: v.literal('create'), cache: v.string(), config: v.unknown() }),
+  v.object({ type: v.literal('drop'), cache: v.string() }),
+  v.object({
+    type: v.literal('index'),
+    cache: v.string(),
+    field: v.string(),
+    kind: v.nullable(v.picklist(['equality', 'range']))
+  })
+])
+export type CatalogChange = v.InferOutput<typeof CatalogChange>
 
 /** The schema of all requests. It is costly to build, so each server does that once. */
 export function requestSchema (limits: Limits) {
@@ -310,6 +324,13 @@ export function requestSchema (limits: Limits) {
     v.object({ op: v.literal('forget'), cache, store: v.string() }),
     // node/lifecycle/node-state.ts checks it
     v.object({ op: v.literal('place'), change: v.unknown() }),
+    /** Makes a change to the catalog, or passes on the entries of a node that has made it. */
+    v.object({
+      op: v.literal('catalog'),
+      cache,
+      change: v.optional(CatalogChange),
+      entries: v.optional(CatalogEntries)
+    }),
     /** Checks the node before a split or merge to this number of shards. */
     v.object({ op: v.literal('outlook'), cache, shards: v.count }),
     v.object({ op: v.literal('split'), cache, shards: v.count }),
@@ -483,6 +504,13 @@ export const ReadReplies = {
    */
   forget: v.array(v.object({ id: v.string(), node: v.string(), cache: v.optional(v.string()) })),
   place: NodePlace,
+  catalog: v.object({
+    entries: CatalogEntries,
+    /** What the node has yet to do for the entries of the cache. */
+    work: v.nullable(v.string()),
+    /** Why the cache is not ready on the node. */
+    lack: v.nullable(v.string())
+  }),
   outlook: v.object({
     /** The splits and merges that the node has made. */
     changes: v.count,
@@ -550,6 +578,7 @@ export const CHANGES_STATE: { readonly [op in ReadRequest['op']]: boolean } = {
   writers: false,
   forget: true,
   place: true,
+  catalog: true,
   outlook: false,
   split: true,
   merge: true,

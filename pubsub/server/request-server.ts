@@ -28,6 +28,7 @@ export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
   readonly status: (maxCountAgeMs?: number) => Steps<NodeStatus>
   readonly place: (change: unknown) => ReadReply<'place'>
+  readonly catalog: (request: RequestBody<'catalog'>) => ReadReply<'catalog'>
   /** The cache must be one that `replicatorOf` knows. */
   readonly splitsOf: (cache: string) => Splits
   readonly setReplicas: (cache: string, replicas: number) => void
@@ -42,7 +43,7 @@ export interface RequestServerOptions extends PageContext {
   readonly forgetNode: (named: string) => ReadReply<'forget'>
 }
 
-type CacheRequest = Exclude<ReadRequest, { op: 'status' | 'place' }>
+type CacheRequest = Exclude<ReadRequest, { op: 'status' | 'place' | 'catalog' }>
 type AnyReply = ReadReply<ReadRequest['op']>
 
 export class RequestServer {
@@ -71,6 +72,7 @@ export class RequestServer {
     }
     const request = parsed.output
     if (request.op === 'place') return this.#options.place(request.change)
+    if (request.op === 'catalog') return this.#options.catalog(request)
     if (request.op === 'status') {
       const steps = status(request.maxCountAgeMs)
       const first = steps.next()

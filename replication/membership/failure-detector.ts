@@ -33,6 +33,8 @@ export interface MembersOptions {
    * then.
    */
   readonly isUnread: (member: Member) => boolean
+  /** See Catalog.isDropped. A member is never shown with such a cache. */
+  readonly isDropped: (cache: string, generation: number | undefined) => boolean
   readonly onEvent: OnEvent
   /** Called when a member has joined, left or changed its timing, before the other listeners. */
   readonly onChanged: () => void
@@ -84,10 +86,10 @@ export class Members {
     const joined = before === undefined
     if (joined && this.#members.size >= maxMembers) return 'too-many-members'
     const nowMs = elapsedWithSuspendMs(clock)
-    const member = {
+    const member = this.#withoutDropped({
       ...memberOf(id, heartbeat, nowMs),
       ...this.#contactOf(id, heartbeat, before, nowMs)
-    }
+    })
     this.#members.set(id, member)
     const isSame = !joined && before.isApart === member.isApart && isSamePlace(before, member)
     if (!isSame || !sameHoldings(before, member)) this.#changes++
@@ -95,6 +97,21 @@ export class Members {
     if (joined || !samePace(before, member)) onChanged()
     onHeartbeat(member, joined ? Infinity : member.lastHeardMs - before.lastHeardMs)
     return undefined
+  }
+
+  /** Call it when a cache may have been dropped. */
+  hideDropped (): void {
+    for (const [id, member] of this.#members) this.#members.set(id, this.#withoutDropped(member))
+    this.#changes++
+  }
+
+  #withoutDropped (member: Member): Member {
+    const all = Object.entries(member.caches)
+    const kept = all.filter(([cache, it]) => !this.#options.isDropped(cache, it.generation))
+    if (kept.length === all.length) return member
+    // No prototype, as in cachesOf.
+    const caches = Object.setPrototypeOf(Object.fromEntries(kept), null) as Member['caches']
+    return { ...member, caches }
   }
 
   /** @param before the member as of its previous heartbeat */
@@ -178,6 +195,7 @@ export class Members {
 }
 
 function sameHoldings (a: Member, b: Member): boolean {
+  if (Object.keys(a.caches).length !== Object.keys(b.caches).length) return false
   return Object.entries(b.caches).every(([cache, { held, keepsFetched, replicas, history }]) => {
     if (a.caches[cache]?.replicas !== replicas || a.caches[cache].history !== history) return false
     const before = a.caches[cache]?.held

@@ -15,6 +15,7 @@ import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import { boundedPace, type Pace } from '../../engine/timing.js'
 import { historyWithin } from '../../engine/topology/topology.js'
+import { CatalogEntries } from './catalog.js'
 import { PHASES, type Phase } from './phases.js'
 
 const HeldTuple = v.tuple([v.number(), v.number(), v.string(), v.string(), v.picklist(PHASES)])
@@ -46,6 +47,8 @@ export function heartbeatSchema (limits: Limits) {
     replicas: v.number(),
     /** See CacheShape. */
     revision: ClockTime,
+    /** See catalog.ts. Absent for a cache in the settings of the node. */
+    generation: v.optional(v.count),
     /** See TopologyShape. Absent if there was no split. */
     history: v.optional(historyWithin(limits)),
     /**
@@ -120,6 +123,8 @@ export function heartbeatSchema (limits: Limits) {
     /** Cluster time, as this node knows it. An impossible time is read as undefined. */
     timeMs: ClockTime,
     caches: v.record(v.string(), CacheState),
+    /** Absent while it is empty. */
+    catalog: v.optional(CatalogEntries),
     /**
      * The caches that the node does not run but has an offline store of, each with the id of that
      * store. Absent if the program opens the stores itself, because the node does not know them
@@ -396,7 +401,8 @@ const NODE_FIELDS = {
   host: 5,
   weight: 6,
   timing: 7,
-  shelved: 8
+  shelved: 8,
+  catalog: 9
 } as const satisfies Record<Exclude<keyof Heartbeat, InEveryHeartbeat | 'caches'>, number>
 
 const CACHE_FIELDS = {
@@ -412,7 +418,8 @@ const CACHE_FIELDS = {
   history: 9,
   mayMerge: 10,
   isStoreFailing: 11,
-  stats: 12
+  stats: 12,
+  generation: 13
 } as const satisfies Record<Exclude<keyof CacheState, 'held'>, number>
 
 /** Field values by name. After decoding, they are not validated yet. */

@@ -14,6 +14,7 @@ import { recentlySeenMs, resyncMs, sweepIntervalMs, type Pace } from '../../engi
 import type { BackListener, ClusterContext, HeartbeatListener, LeftListener,
   View } from '../contexts.js'
 import type { OnEvent } from '../events.js'
+import { Catalog } from './catalog.js'
 import { ClockWatch, ClusterTime } from './cluster-time.js'
 import { ClusterPace, HeartbeatQueue, Members, OutageTracker } from './failure-detector.js'
 import { HeartbeatWire, OwnHeartbeats, type OwnClient, type OwnNode } from './heartbeat-wire.js'
@@ -187,9 +188,15 @@ export class NameGuard {
   }
 }
 
+function added<Listener> (listeners: Set<Listener>, listener: Listener): () => void {
+  listeners.add(listener)
+  return () => void listeners.delete(listener)
+}
+
 export class Membership implements View {
   /** The time that the nodes agree on. */
   readonly time: ClusterTime
+  readonly catalog = new Catalog()
   readonly #context: ClusterContext
   readonly #self: OwnNode | undefined
   readonly #wire: HeartbeatWire
@@ -259,6 +266,7 @@ export class Membership implements View {
       self: () => this.#heartbeats.isSending ? this.#self?.incarnation : undefined,
       pace,
       isUnread,
+      isDropped: (cache, generation) => this.catalog.isDropped(cache, generation),
       onEvent,
       onChanged: () => {
         this.#pace.check(this.members.values())
@@ -280,6 +288,7 @@ export class Membership implements View {
         for (const listener of this.#leftListeners) listener(member, why)
       }
     })
+    this.catalog.onChange(() => this.#members.hideDropped())
     this.#outages = new OutageTracker({
       transport: messenger.transport,
       ports,
@@ -331,16 +340,17 @@ export class Membership implements View {
     this.#heartbeats.soon()
   }
 
-  onHeartbeat (listener: HeartbeatListener): void {
-    this.#heartbeatListeners.add(listener)
+  /** This and the next two return a function that removes the listener. */
+  onHeartbeat (listener: HeartbeatListener): () => void {
+    return added(this.#heartbeatListeners, listener)
   }
 
-  onLeft (listener: LeftListener): void {
-    this.#leftListeners.add(listener)
+  onLeft (listener: LeftListener): () => void {
+    return added(this.#leftListeners, listener)
   }
 
-  onBack (listener: BackListener): void {
-    this.#backListeners.add(listener)
+  onBack (listener: BackListener): () => void {
+    return added(this.#backListeners, listener)
   }
 
   isAwaited (id?: string): boolean {
@@ -427,6 +437,7 @@ export class Membership implements View {
       timing: { heartbeatMs, failureTimeoutMs },
       wallMs: ports.clock.wallMs(),
       timeMs: this.time.nowMs(),
+      ...this.catalog.entries.length > 0 && { catalog: this.catalog.entries },
       ...self.describe()
     })
   }
@@ -442,6 +453,7 @@ export class Membership implements View {
     this.#readPredecessorStart(heartbeat)
     // Update cluster time first, because the listeners may use it.
     this.time.heard(id, heartbeat, this.#queue.waitedMs)
+    if (heartbeat.catalog !== undefined) this.catalog.merge(heartbeat.catalog)
     const reason = this.#members.heard(id, heartbeat)
     if (reason !== undefined) {
       onEvent({ type: 'message-refused', subject: subjects.heartbeat(id), reason })

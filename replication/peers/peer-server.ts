@@ -242,8 +242,10 @@ export class PeerServer {
         return this.#parts.roster.text()
       case 'knows': {
         const { from, incarnation } = request
-        const known = this.#context.membership.members.get(from)
-        return { isKnown: known?.incarnation === incarnation }
+        const { cache, membership: { members } } = this.#context
+        const known = members.get(from)
+        // A cache from the catalog starts later than its process.
+        return { isKnown: known?.incarnation === incarnation && cache in known.caches }
       }
       case 'cursors':
         return shards.withCursors(request.groups, () => this.#cursors(request))

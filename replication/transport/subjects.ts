@@ -212,7 +212,7 @@ export function permissionsOf (
 }
 
 const ADMIN_OPS: readonly unknown[] = ['import', 'forget', 'pause', 'place', 'replicas', 'split',
-  'merge', 'replay', 'purge']
+  'merge', 'replay', 'purge', 'catalog']
 
 /** These operations name a consumer group, but do not change it. */
 const OBSERVER_OPS: readonly unknown[] = ['members', 'paused', 'starts', 'cursors', 'deadLetters']

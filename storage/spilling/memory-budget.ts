@@ -166,7 +166,6 @@ const MIN_SHARD_SHARE = 0.25
 
 /** A cache that shares the budget. */
 interface BudgetUser {
-  readonly shards: number
   readonly residentBytes: () => number
   /** The memory that the cache uses apart from its resident shards. */
   readonly otherBytes: () => number
@@ -181,33 +180,33 @@ const HEAT_HALF_LIFE_MS = 30_000
 export class MemoryBudget {
   /** Its ids number the shards of all caches consecutively. */
   readonly hot: HotSet
-  readonly #users: Array<BudgetUser & { readonly firstId: number }> = []
-  /** The id ranges of shards created by splits. They follow the initial shards of all caches. */
-  readonly #splitRanges: Array<
-    Pick<BudgetUser, 'onTemporaryShard'> & { readonly firstId: number }
-  > = []
+  #users: BudgetUser[] = []
+  /** Ascending. A cache has one range for its first shards, and one for each split. */
+  #ranges: Array<{ user: BudgetUser, firstId: number, firstShard: number }> = []
   #agedMs: number | undefined
 
-  /** @param shards the number of shards of all caches together */
-  constructor (readonly bytes: number, shards: number) {
-    this.hot = new HotSet(shards, id => {
-      const user = [...this.#users, ...this.#splitRanges].findLast(({ firstId }) => firstId <= id)
-      user?.onTemporaryShard(id - user.firstId)
+  constructor (readonly bytes: number) {
+    this.hot = new HotSet(0, id => {
+      const range = this.#ranges.findLast(({ firstId }) => firstId <= id)
+      range?.user.onTemporaryShard(range.firstShard + id - range.firstId)
     })
     this.hot.fit(bytes * HOT_SHARE)
   }
 
-  /** @returns the id of its shard 0 in the hot set */
-  join (user: BudgetUser): number {
-    const firstId = this.#sum(({ shards }) => shards)
-    this.#users.push({ ...user, firstId })
-    return firstId
+  join (user: BudgetUser): void {
+    this.#users.push(user)
   }
 
-  /** Adds `ids` more ids. @returns the first of them, from which `onTemporaryShard` counts */
-  extend (ids: number, onTemporaryShard: BudgetUser['onTemporaryShard']): number {
-    const firstId = this.hot.extend(ids)
-    this.#splitRanges.push({ firstId, onTemporaryShard })
+  /** Call it once none of the user's shards is in the hot set. */
+  leave (user: BudgetUser): void {
+    this.#users = this.#users.filter(each => each !== user)
+    this.#ranges = this.#ranges.filter(range => range.user !== user)
+  }
+
+  /** Gives consecutive shards of a user their ids in the hot set. @returns the first of them */
+  extend (user: BudgetUser, firstShard: number, shards: number): number {
+    const firstId = this.hot.extend(shards)
+    this.#ranges.push({ user, firstId, firstShard })
     return firstId
   }
 
@@ -260,8 +259,10 @@ interface ResidentShard {
   usedMs: number
 }
 
-export interface MemoryAccountOptions extends Pick<BudgetUser, 'shards' | 'otherBytes'> {
+export interface MemoryAccountOptions extends Pick<BudgetUser, 'otherBytes'> {
   readonly budget: MemoryBudget
+  /** The number of shards before any split. */
+  readonly shards: number
   readonly clock: Clock
   /** The memory of a shard's secondary indexes. */
   readonly indexBytes: (shard: Shard) => number
@@ -277,6 +278,7 @@ export class MemoryAccount {
   readonly temporaryShards = new Set<number>()
   readonly #options: MemoryAccountOptions
   readonly #hot: HotSet
+  readonly #user: BudgetUser
   readonly #firstId: number
   readonly #residents: Array<ResidentShard | undefined>
   /** Whether a shard was used since the last idle check. Reading the clock would slow down gets. */
@@ -290,24 +292,30 @@ export class MemoryAccount {
     this.#hot = budget.hot
     this.#residents = new Array<ResidentShard | undefined>(shards).fill(undefined)
     this.#used = new Uint8Array(shards)
-    this.#firstId = budget.join({
-      shards,
+    this.#user = {
       otherBytes,
       residentBytes: () => this.bytes,
       onTemporaryShard: shard => this.touch(shard, false),
       onExcess: () => {
         if (this.temporaryShards.size > 0) onWork()
       }
-    })
+    }
+    budget.join(this.#user)
+    this.#firstId = budget.extend(this.#user, 0, shards)
+  }
+
+  /** Gives the memory of all shards back to the other caches. */
+  close (): void {
+    for (const shard of this.#residents.keys()) this.remove(shard)
+    this.#options.budget.leave(this.#user)
   }
 
   /** Grows the account after a split, to cover all shard numbers below `numbers`. */
   extendTo (numbers: number): void {
     const { length } = this.#used
     if (numbers <= length) return
-    const onTemporaryShard = (place: number): void => this.touch(length + place, false)
     this.#splitRanges.unshift([length,
-      this.#options.budget.extend(numbers - length, onTemporaryShard) - length])
+      this.#options.budget.extend(this.#user, length, numbers - length) - length])
     const used = new Uint8Array(numbers)
     used.set(this.#used)
     this.#used = used

@@ -111,6 +111,16 @@ export function tightenModes (database: string): void {
   })
 }
 
+/** Deletes a database that is not open, and its side files. */
+export function removeStoreFiles (database: string): void {
+  const [folder, name] = [dirname(database), basename(database)]
+  // The database goes last, because after a crash it tells that the rest has to be deleted too.
+  for (const file of readdirSync(folder).sort().reverse()) {
+    if (file.startsWith(name) && ENDINGS.test(file.slice(name.length))) rmSync(join(folder, file))
+  }
+  syncFolder(folder)
+}
+
 function ifAllowed (change: () => void): void {
   try {
     change()

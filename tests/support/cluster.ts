@@ -150,8 +150,10 @@ export class Cluster {
       inMemory = false
     } = this.#options
     const wiring = this.#wiring(name)
+    const pathOf = (cache: string): string => cache === CACHE ? name : `${name} ${cache}`
+    const removeStore = (cache: string): void => void this.disks.delete(pathOf(cache))
     const openStore = (cache: string): Store => {
-      const path = cache === CACHE ? name : `${name} ${cache}`
+      const path = pathOf(cache)
       const disk = this.disks.get(path) ?? new MemoryDisk()
       this.disks.set(path, disk)
       return this.onStore(this.#slowed(disk.open(), wiring.ports.timers), name)
@@ -169,7 +171,7 @@ export class Cluster {
         this.insides.set(name, inside)
         this.onInside(inside, name)
       },
-      ...inMemory ? {} : { openStore }
+      ...inMemory ? {} : { openStore, removeStore }
     })
     const node = await this.time.wait(opening, `${name} to open`)
     this.nodes.set(name, node)
