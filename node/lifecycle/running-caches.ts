@@ -8,7 +8,6 @@
  *   generation.
  * - The catalog is saved before a store is created or deleted for it.
  */
-import { runAllStepsInOrder } from '../../engine/async/concurrency.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { LimitError } from '../../engine/errors.js'
@@ -231,14 +230,17 @@ export class RunningCaches {
     if (this.replicas.size >= maxCaches) {
       throw new LimitError(`a node runs at most ${maxCaches} caches. Drop one`)
     }
-    const undo = [() => this.#closeView(cache), () => stores.close(cache)]
+    const undo: Array<() => Promise<void> | void> = [
+      () => this.#closeView(cache),
+      () => stores.close(cache)
+    ]
     try {
       const { writeSettings } = await stores.openCreated(cache, created)
       stores.saveCatalog(membership.catalog.entries)
       // An earlier generation may have used the id of this process, and saved cursors would then
       // skip new entries.
       const replica = this.#make(cache, drawIncarnation(ports))
-      undo.unshift(() => runAllStepsInOrder([() => replica.discard(), () => replica.abandon()]))
+      undo.unshift(() => replica.discard(), () => replica.abandon())
       replica.readMetadata()
       await replica.load()
       if (this.#state === 'closed' || membership.catalog.isDropped(cache, created.generation)) {

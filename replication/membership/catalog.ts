@@ -15,7 +15,7 @@ import type { IndexDeclaration, IndexKind } from '../../engine/query/query.js'
 const MAX_REMEMBERED_DROPS = 128
 
 /** A name becomes that of a file and of a property, so it is checked in every message. */
-const cache = v.pipe(v.string(), v.check(name => isToken(name) && !(name in Object.prototype)))
+const Name = v.pipe(v.string(), v.check(name => isToken(name) && !(name in Object.prototype)))
 const positive = v.pipe(v.count, v.minValue(1))
 const CreatedCache = v.object({
   generation: v.count,
@@ -29,8 +29,8 @@ const Kind = v.picklist(['equality', 'range'])
 
 /** `value` is null for a cache or an index that was dropped. */
 export const CatalogEntries = v.array(v.union([
-  v.object({ cache, field: v.null(), revision: v.count, value: v.nullable(CreatedCache) }),
-  v.object({ cache, field: v.string(), revision: v.count, value: v.nullable(Kind) })
+  v.object({ cache: Name, field: v.null(), revision: v.count, value: v.nullable(CreatedCache) }),
+  v.object({ cache: Name, field: v.string(), revision: v.count, value: v.nullable(Kind) })
 ]))
 export type CatalogEntry = v.InferOutput<typeof CatalogEntries>[number]
 

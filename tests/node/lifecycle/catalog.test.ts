@@ -47,7 +47,7 @@ test('a node that was down, and a new one, run a cache that was created meanwhil
 })
 
 test('concurrent creations make one cache, and lose no write', async t => {
-  const { cluster, client, wait, fill, keysIn } = await running(t)
+  const { cluster, client, wait, keysIn } = await running(t)
   const other = await cluster.connect('other')
   cluster.network.partition(['a', 'operator'], ['b', 'c', 'other'])
   await cluster.time.advance(5000)
@@ -64,7 +64,7 @@ test('concurrent creations make one cache, and lose no write', async t => {
   t.deepEqual(await keysIn(client.cache('orders')), ['left', 'right'])
 })
 
-test('a drop deletes the stores, and closes the handles and consumers of all processes', async t => {
+test('a drop deletes the stores, and closes the handles and consumers everywhere', async t => {
   const { cluster, client, wait, fill, cachesAt } = await running(t)
   await wait(client.createCache('orders', SMALL))
   const orders = (await cluster.connect('reader')).cache('orders')
