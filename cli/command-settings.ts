@@ -3,6 +3,7 @@
  * metrics.
  */
 import { readFileSync } from 'node:fs'
+import { hostname } from 'node:os'
 import type { DashboardOptions } from '../dashboard/dashboard.js'
 import { checkAccess } from '../dashboard/http.js'
 import { errorCodeOf } from '../engine/base/thrown.js'
@@ -17,6 +18,7 @@ import type { ClusterFlags } from './client.js'
 import { oneOf, wholeNumber } from './flags.js'
 import type { ObservationFlags } from './observation.js'
 import { table } from './output.js'
+import { MAX_PROCESSES } from './processes.js'
 import { BY_DEFAULT, isAt, nameOfSetting, overlaid, Settings, settingsIn, settingsOfFlags,
   shownValue, type GivenFlags, type GivenSetting } from './settings.js'
 
@@ -37,22 +39,28 @@ export function clusterFlagsOf (settings: Settings): ClusterFlags {
   return { cluster, client, limits: settings.limits }
 }
 
+/** Parses a setting that only commands have, as its flag would be parsed. @throws ConfigError */
+function read<T> (
+  settings: Settings,
+  path: string[],
+  parse: (name: string) => (text: string) => T
+): T | undefined {
+  const given = settings.at(...path)
+  if (given === undefined) return undefined
+  const [{ value }, name] = [given, nameOfSetting({ ...given, path })]
+  if (typeof value === 'string' || typeof value === 'number') return parse(name)(String(value))
+  throw new ConfigError(`${name} must be a string or a number, got ${describe(value)}`)
+}
+
 /**
  * Returns only the log and metrics settings that are set.
  * @throws ConfigError
  */
 export function observationOf (settings: Settings): Partial<ObservationFlags> {
-  const read = <T>(path: string[], parse: (name: string) => (text: string) => T): T | undefined => {
-    const given = settings.at(...path)
-    if (given === undefined) return undefined
-    const [{ value }, name] = [given, nameOfSetting({ ...given, path })]
-    if (typeof value === 'string' || typeof value === 'number') return parse(name)(String(value))
-    throw new ConfigError(`${name} must be a string or a number, got ${describe(value)}`)
-  }
-  const logLevel = read(['logLevel'], name => oneOf(name, LOG_LEVELS))
-  const metricsHost = read(['metrics', 'host'], () => String)
-  const metricsPort = read(['metrics', 'port'], name => wholeNumber(name, 0, 65_535))
-  const lagEvery = read(['metrics', 'lagEveryMs'], name => wholeNumber(name, 0))
+  const logLevel = read(settings, ['logLevel'], name => oneOf(name, LOG_LEVELS))
+  const metricsHost = read(settings, ['metrics', 'host'], () => String)
+  const metricsPort = read(settings, ['metrics', 'port'], name => wholeNumber(name, 0, 65_535))
+  const lagEvery = read(settings, ['metrics', 'lagEveryMs'], name => wholeNumber(name, 0))
   return {
     ...lagEvery !== undefined && { lagEvery },
     ...logLevel !== undefined && { logLevel },
@@ -128,12 +136,15 @@ export function readTokenFile (path: string, setting: string): string {
 export interface NodeSetUp {
   readonly config: NodeConfig
   readonly limits: Limits
+  /** How many nodes share `config` (cli/processes.ts). */
+  readonly processes: number
   /** Includes the defaults, except those of limits. */
   readonly effective: readonly GivenSetting[]
 }
 
 const NODE_FLAGS = {
   data: 'dataDir',
+  processes: 'processes',
   durability: 'durability',
   memoryMib: 'memoryBudgetBytes',
   weight: 'weight',
@@ -164,11 +175,19 @@ export function nodeSetUpOf (given: Settings, flags: GivenFlags): NodeSetUp {
   const others = settings.all.filter(it =>
     ['limits', 'metrics', 'dashboard', 'logLevel'].some(of => isAt(it, of))
   )
-  const effective = settingsIn(checked, BY_DEFAULT).map(it => ({
+  const processes = read(settings, ['processes'], name => wholeNumber(name, 1, MAX_PROCESSES)) ?? 1
+  // The shared label keeps the replicas of a placement group off processes of the same machine.
+  const label = processes > 1 && config.host === undefined ? { host: hostname() } : {}
+  const effective = settingsIn({ ...checked, ...label, processes }, BY_DEFAULT).map(it => ({
     ...it,
     source: settings.at(...it.path)?.source ?? BY_DEFAULT
   }))
-  return { config, limits: settings.limits, effective: [...effective, ...others] }
+  return {
+    config: { ...config, ...label },
+    limits: settings.limits,
+    processes,
+    effective: [...effective, ...others]
+  }
 }
 
 /** A node runs `caches`, or else the single `cache`. Flags apply to one cache. */

@@ -60,8 +60,8 @@ export function createProgram (end: (status: number) => void): Command {
     .addHelpText('afterAll', EXIT_HELP)
 
   withSettingsCommands(program, end, async flags => {
-    const { runNode } = await import('./commands/node.js')
-    return await runNode(flags)
+    const { runMachine } = await import('./commands/supervisor.js')
+    return await runMachine(flags)
   })
 
   withRecordCommands(program, end)

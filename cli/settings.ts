@@ -123,6 +123,7 @@ export const SETTING_TYPES: ReadonlyMap<string, string> = new Map([
   ...typesIn(nodeConfig(limits)),
   ...typesIn(ClientConfig),
   ['cache', 'string'],
+  ['processes', 'number'],
   ['logLevel', 'string'],
   ['metrics.host', 'string'],
   ['metrics.port', 'number'],

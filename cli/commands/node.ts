@@ -4,7 +4,8 @@
  * data in memory and could not hand all of it over.
  *
  * Standard output gets one line when the node is ready, so that a script can wait for it before it
- * stops the next node. Everything else goes to the log.
+ * stops the next node. Everything else goes to the log. With `--processes`, the node reports to its
+ * supervisor instead, which prints one line for all (cli/commands/supervisor.ts).
  */
 import { runAllStepsInOrder } from '../../engine/async/concurrency.js'
 import { messageOf } from '../../engine/base/thrown.js'
@@ -19,8 +20,10 @@ import { keepHeapTight } from '../../node/system.js'
 import { READY_REPORT_MS } from '../../node/wiring.js'
 import { CommandError, EXIT, starting } from '../failure.js'
 import { observe } from '../observation.js'
+import { settingsOfProcess } from '../processes.js'
 import { aborted, onInterrupt } from '../terminal.js'
 import type { NodeFlags } from './settings.js'
+import { printReady, type SupervisorLink } from './supervised.js'
 
 /*
  * Holds back permission errors until the node has started. NATS denies each subject separately, so
@@ -75,26 +78,52 @@ function logReadinessChanges (node: Pick<MillpondNode, 'waitsFor'>, logger: Logg
   return () => clearInterval(timer)
 }
 
-export async function runNode (flags: NodeFlags): Promise<number> {
+/** @param link set if this is one of several processes */
+export async function runNode (flags: NodeFlags, link?: SupervisorLink): Promise<number> {
   const interrupt = onInterrupt()
   try {
-    await runUntilStopped(flags, interrupt.signal)
+    const signal = link ? AbortSignal.any([interrupt.signal, link.signal]) : interrupt.signal
+    await runUntilStopped(flags, signal, link)
   } finally {
     interrupt.end()
   }
   return EXIT.ok
 }
 
-async function runUntilStopped (flags: NodeFlags, signal: AbortSignal): Promise<void> {
+/** A login that is bound to the name of a node fits only the first process. */
+function withLoginAdvice ({ status, message, cause }: CommandError): CommandError {
+  return new CommandError(
+    status,
+    `${message}. With --processes, nodes of several names share one login, so run millpond ` +
+      'permissions --role node without --name',
+    cause
+  )
+}
+
+async function runUntilStopped (
+  given: NodeFlags,
+  signal: AbortSignal,
+  link: SupervisorLink | undefined
+): Promise<void> {
+  const flags = link === undefined
+    ? given
+    : { ...given, ...settingsOfProcess({ ...given, processes: link.processes }, link.number) }
   const { config, config: { cluster, name }, limits } = flags
   const cache = Object.keys(config.caches).join()
   const { logger, onEvent, measured, serve: serveMetrics } = observe(
     flags,
-    { cluster, ...name === undefined ? {} : { self: name } },
+    {
+      cluster,
+      ...name === undefined ? {} : { self: name },
+      ...link && { process: String(link.number) }
+    },
     () => signal.aborted
   )
   let isHandedOver = true
-  const server = await serveMetrics()
+  const server = await serveMetrics(
+    link && { shown: () => ({}), waitsFor: () => link.othersWaitFor }
+  )
+  if (server !== undefined) link?.reportHealth(() => measured.metrics?.health().reason)
   const denials = new StartupDenials(onEvent, limits)
   const node = await starting(openNode(config, {
     limits,
@@ -106,12 +135,17 @@ async function runUntilStopped (flags: NodeFlags, signal: AbortSignal): Promise<
     }
   })).catch(async (error: unknown) => {
     await server?.close()
-    if (error instanceof CommandError && error.cause instanceof AbortedError) return undefined
-    throw error
+    if (!(error instanceof CommandError)) throw error
+    if (error.cause instanceof AbortedError) return undefined
+    throw link && error.cause instanceof PermissionError ? withLoginAdvice(error) : error
   })
   if (node === undefined) return logger.info({}, 'stopped')
   denials.started()
-  if (config.memoryBudgetBytes !== undefined) keepHeapTight(config.memoryBudgetBytes)
+  link?.joined(node.name)
+  // A share of the default budget is no request to trade speed for memory.
+  if (given.config.memoryBudgetBytes !== undefined && config.memoryBudgetBytes !== undefined) {
+    keepHeapTight(config.memoryBudgetBytes)
+  }
   try {
     // A damaged node is ready only once the salvage has accepted the loss.
     const salvaging = flags.salvage === true ? salvage(node, logger) : undefined
@@ -135,11 +169,10 @@ async function runUntilStopped (flags: NodeFlags, signal: AbortSignal): Promise<
         metricsPort: server?.port ?? null,
         waitsFor: caches.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor ?? null
       }, 'ready')
-      process.stdout.on('error', () => {}) // the reader of that line may be gone
       const metrics = server?.url
       const facts = { node: node.name, cluster, cache, ...metrics !== undefined && { metrics } }
-      const words = Object.entries(facts).map(fact => fact.join('=')).join(' ')
-      process.stdout.write(`${flags.json === true ? JSON.stringify(facts) : `ready ${words}`}\n`)
+      if (link === undefined) printReady(facts, flags.json)
+      else link.ready(facts)
       const stopLogging = logReadinessChanges(node, logger)
       await Promise.race([aborted(signal), node.ended]).finally(stopLogging)
     }

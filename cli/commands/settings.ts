@@ -16,6 +16,7 @@ import type { ObservationFlags } from '../observation.js'
 import { cacheOption, lagEveryOption, logLevelOption, memoryOption, metricsHostOption,
   metricsPortOption, typedFlags, withConnection, withSources, type Command } from '../options.js'
 import { table, writeNdjson, writeText } from '../output.js'
+import { assertDivisible, MAX_PROCESSES } from '../processes.js'
 import { BY_DEFAULT, contextNames, DEFAULT_SETTINGS, overlaid, readContext, removeContext,
   saveContext, selectContext, selectedContext, Settings, settingsIn, settingsOfFlags, shownValue,
   treeOf, unusedVariables, withAbsolutePaths } from '../settings.js'
@@ -165,6 +166,7 @@ export function withSettingsCommands (
     const settings = await Settings.of(typed, true)
     const observed = { ...observationOf(settings), page: dashboardOptionsOf(settings) }
     const flags = { ...given, ...observed, ...nodeSetUpOf(settings, typed) }
+    assertDivisible(flags)
     if (flags.check !== true) return end(await runNode(flags))
     for (const name of unusedVariables(process.env)) {
       process.stderr.write(`millpond: ${name} is not a setting, and is ignored\n`)
@@ -213,6 +215,12 @@ function withNodeFlags (node: Command): Command {
     )
     .option('--memory', 'keep the data only in memory, so that it is lost when the process ends')
     .option(
+      '--processes <n>',
+      'run this many nodes, to use as many cores; they share --data, --memory-mib and --host, ' +
+        "which defaults to this machine's name (default: 1)",
+      wholeNumber('--processes', 1, MAX_PROCESSES)
+    )
+    .option(
       '--durability <mode>',
       'async: stored writes survive a crash of the process; sync: also a power cut, at the ' +
         `cost of one fsync per commit (default: ${defaultSettings.durability})`,
@@ -254,8 +262,8 @@ function withNodeFlags (node: Command): Command {
     )
     .option(
       '--expect-nodes <n>',
-      'how many nodes must run a new cache before it is created; 1 for a single node ' +
-        '(default: --replicas)',
+      'how many nodes must run a new cache before it is created; 1 for a single node; with ' +
+        '--processes it counts machines (default: --replicas)',
       wholeNumber('--expect-nodes', 1, limits.maxMembers)
     )
     .option(

@@ -7,7 +7,7 @@ import { accessSync, chmodSync, closeSync, constants, existsSync, fdatasyncSync,
   openSync, readdirSync, readFileSync, readSync, renameSync, rmSync, statSync, truncateSync,
   writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { basename, dirname, join, resolve } from 'node:path'
+import { basename, dirname, join, relative, resolve } from 'node:path'
 import { errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import { describe, isBytes } from '../../engine/checks/arguments.js'
 import { StoreError } from '../../engine/errors.js'
@@ -690,6 +690,7 @@ export interface BackedUpStore extends StoreDamage {
 
 /**
  * @param to a directory that does not exist yet
+ * @param from the directory whose subdirectories are kept in the backup. Default: none are kept
  * @returns the result for each store, by its path
  * @throws StoreError. The target does not exist then
  */
@@ -697,17 +698,26 @@ export function backUpStores (
   paths: readonly string[],
   to: string,
   limits: Limits,
-  begin?: BeginStep
+  begin?: BeginStep,
+  from?: string
 ): Map<string, BackedUpStore> {
   const target = resolve(to)
   return withAdvice(`create the backup ${target}`, () => {
     if (existsSync(target)) throw new Error('it already exists. Name a new directory with --to')
     makePrivateFolder(dirname(target))
     return withScratchFolder(`${target}.partial-`, folder => {
-      const copies = new Map(paths.map(path => [path, backUp(path, folder, limits, begin)]))
+      const folderOf = (path: string): string =>
+        from === undefined ? folder : join(folder, relative(from, dirname(path)))
+      const folders = new Set([folder, ...paths.map(folderOf)])
+      for (const each of folders) makePrivateFolder(each)
+      const copies = new Map(paths.map(path => [path, backUp(path, folderOf(path), limits, begin)]))
       begin?.('writing to the disk')
-      for (const name of readdirSync(folder)) syncFile(join(folder, name))
-      syncFolder(folder)
+      for (const each of folders) {
+        for (const entry of readdirSync(each, { withFileTypes: true })) {
+          if (entry.isFile()) syncFile(join(each, entry.name))
+        }
+        syncFolder(each)
+      }
       renameSync(folder, target)
       syncFolder(dirname(target))
       return copies
