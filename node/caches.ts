@@ -113,6 +113,7 @@ export class Caches {
       ports,
       timeoutMs: timing.requestTimeoutMs,
       limits,
+      generationOf: cache => membership.catalog.generationOf(cache),
       ...self === undefined ? {} : { self }
     })
     // A node's own caches are released by the node, when it starts or stops one.
@@ -189,9 +190,10 @@ export class Caches {
     // Messages cannot contain undefined.
     const config = Object.fromEntries(Object.entries(checked).filter(([, it]) => it !== undefined))
     const changing = async (): Promise<void> => {
-      const [{ id }] = this.#running(cache, type !== 'index')
+      const nodes = this.#running(cache, type !== 'index').map(({ id }) => id)
       const context = { requests: this.requests, membership: this.#membership, ...ports }
-      await changeCatalog(context, id, type === 'create' ? { ...change, config } : change, options)
+      const asked = type === 'create' ? { ...change, config } : change
+      await changeCatalog(context, nodes, asked, options)
     }
     return timeSlicerOf(ports).atEnd(changing())
   }
@@ -293,8 +295,10 @@ export class Caches {
     const { limits, tracing } = this.#context
     const local = this.#self?.replicators.get(name)
     const router = this.#route(name, local)
+    const generation = this.#membership.catalog.generationOf(name)
+    const requests = this.requests.forGeneration(generation)
     const forwarder = new WriteForwarder(
-      { ...this.#context, cache: name },
+      { ...this.#context, cache: name, generation },
       router,
       this.#clock,
       this.#writer
@@ -308,21 +312,20 @@ export class Caches {
       dispatcherOf: tracing && (options => new TracedDispatcher(options, tracing)),
       writer: this.#writer,
       nextOperation: () => ++this.#operations,
-      readers: { ...this.#readers(router), replicaToRead: key => forwarder.replicaToRead(key) },
+      readers: { ...this.#readers(router, requests), replicaToRead: key => forwarder.replicaToRead(key) },
       meter: this.#context.metering?.of(name).put,
       onWriteFailed: this.#failures.add,
       ...local === undefined ? {} : { local }
     })
     if (this.#closed) void cache.close()
-    const generation = this.#membership.catalog.generationOf(name)
     const made = { cache, forwarder, kinds, generation }
     this.#caches.set(name, made)
     return made
   }
 
-  #readers (router: Router): ConsumerContext {
+  #readers (router: Router, requests: RequestClient): ConsumerContext {
     const { messenger, subjects, ports, limits, onEvent } = this.#context
-    const { requests, consumers } = this
+    const { consumers } = this
     const pace = (): Pace => this.#membership.pace
     const slots = new RequestSlots({ ports, limits, consumers, requests })
     const shared = { router, requests, ports, limits, pace, onEvent, consumers, slots }

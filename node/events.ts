@@ -19,6 +19,8 @@ export type MillpondEvent =
   /** This node has begun to run a cache that was created, or has stopped one that was dropped. */
   | { readonly type: 'cache-created', readonly cache: string }
   | { readonly type: 'cache-dropped', readonly cache: string }
+  /** This node has deleted its store of a cache that was dropped, now or earlier. */
+  | { readonly type: 'store-deleted', readonly cache: string }
   /** The connection to NATS was lost or restored. The first connection is not reported. */
   | {
     readonly type: 'connection',

@@ -38,6 +38,8 @@ export interface ClusterContext {
 /** The context of one cache, for both nodes and clients. */
 export interface CacheAccess extends ClusterContext {
   readonly cache: string
+  /** See replication/membership/catalog.ts. Default: 0. */
+  readonly generation?: number | undefined
 }
 
 /**

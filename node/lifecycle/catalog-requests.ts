@@ -65,7 +65,7 @@ export class CatalogRequests {
   get #nodes (): NodeCaches[] {
     const { self, membership, running, stores } = this.#parts
     const own = { id: self.name, caches: running.describe(), shelved: stores.shelved }
-    return [own, ...membership.members.values()]
+    return [own, ...membership.members.values().filter(({ weight }) => weight > 0)]
   }
 
   #create (cache: string, given: unknown, revision: number): CatalogEntry[] {

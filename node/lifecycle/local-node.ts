@@ -297,7 +297,7 @@ class Shutdown {
     await runAllStepsConcurrently(
       [...replicas].map(([cache, { replicator }]) => async () => {
         const groups = await replicator.drain(drainTimeoutMs, this.#nameTaken !== undefined)
-        if (groups.length === 0) return
+        if (groups.length === 0 || !replicas.has(cache)) return // it may have been dropped
         handedOver = false
         onEvent({ type: 'drain-ended', cache, groups })
       })
@@ -525,10 +525,8 @@ export class LocalNode implements MillpondNode {
       self,
       membership,
       clock,
-      onEvent: ({ type }) => {
-        if (type === 'store-committed') placeChanges.save()
-        if (type === 'group-phase' || type === 'store-committed') readiness.check()
-      },
+      onCommit: () => placeChanges.save(),
+      onProgress: () => readiness.check(),
       onChange: cache => this.#onCacheChange(cache)
     })
     const { replicas, replicators } = running
@@ -542,7 +540,7 @@ export class LocalNode implements MillpondNode {
       stores: Object.keys(config.caches).map(cache => stores.get(cache).store)
     })
     const catalog = new CatalogRequests({ config, limits, self, membership, running, stores })
-    const requests = new RequestServer({
+    const reads = new RequestServer({
       replicatorOf: cache => replicatorOf(replicators, name, cache),
       status: maxCountAgeMs => this.#status(maxCountAgeMs),
       place: change => placeChanges.change(change),
@@ -557,13 +555,24 @@ export class LocalNode implements MillpondNode {
       ports: context.ports,
       limits
     })
+    const assertGeneration = (request: unknown): void => running.assertGeneration(request)
+    const answer: RequestServer['answer'] = (request, isLocal) => {
+      assertGeneration(request)
+      return reads.answer(request, isLocal)
+    }
     const caches = this.#caches = new Caches(context, membership, clock, self, {
       id: name,
       incarnation,
       replicators,
-      answer: request => requests.answer(request, true)
+      answer: request => answer(request, true)
     })
-    const server = this.#server = new NodeServer(context, { self, clock, replicators, requests })
+    const server = this.#server = new NodeServer(context, {
+      self,
+      clock,
+      replicators,
+      requests: { answer },
+      assertGeneration
+    })
     this.#shutdown = new Shutdown(context, {
       self,
       membership,
@@ -696,9 +705,6 @@ export class LocalNode implements MillpondNode {
 
   get waitsFor (): string | undefined {
     if (this.#shutdown.hasBegun) return `${this.name} is closing`
-    for (const { readiness: { waitsFor } } of this.#replicators.values()) {
-      if (waitsFor !== undefined) return waitsFor
-    }
     return this.#running.waitsFor
   }
 

@@ -142,7 +142,9 @@ export interface NodeServerParts {
   readonly self: NodeSelf
   readonly clock: HybridClock
   readonly replicators: ReadonlyMap<string, Replicator>
-  readonly requests: RequestServer
+  readonly requests: Pick<RequestServer, 'answer'>
+  /** See RunningCaches.assertGeneration. */
+  readonly assertGeneration: (request: unknown) => void
 }
 
 /** Stands for a batch of writes when a meter is selected. */
@@ -272,6 +274,7 @@ export class NodeServer {
       this.#backlogBytes -= sent
       const queuedMs = Math.floor(clock.monotonicMs() - arrivedMs)
       if (served !== this.#subscriptions) return NO_ANSWER
+      this.#parts.assertGeneration(batch)
       return writes.take(batch, queuedMs, isBehindWrites)
     })
   }
@@ -286,11 +289,11 @@ export class NodeServer {
 
   #servePeers (): Subscription {
     const { messenger, subjects } = this.#context
-    const { self, replicators } = this.#parts
-    return messenger.serve(
-      subjects.peerAll(self.id),
-      request => replicatorOf(replicators, self.name, cacheOf(request)).peerServer.answer(request)
-    )
+    const { self, replicators, assertGeneration } = this.#parts
+    return messenger.serve(subjects.peerAll(self.id), request => {
+      assertGeneration(request)
+      return replicatorOf(replicators, self.name, cacheOf(request)).peerServer.answer(request)
+    })
   }
 }
 

@@ -10,7 +10,7 @@
  */
 import type { HybridClock } from '../../engine/base/hlc.js'
 import { messageOf } from '../../engine/base/thrown.js'
-import { LimitError } from '../../engine/errors.js'
+import { LimitError, UnavailableError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import { runInSlices } from '../../engine/time-slices.js'
@@ -38,8 +38,10 @@ export interface RunningCachesParts {
   readonly self: NodeSelf
   readonly membership: Membership
   readonly clock: HybridClock
-  /** Receives the events of the caches, after the node's listener. */
-  readonly onEvent: (event: MillpondEvent) => void
+  /** Called after each successful commit of a store. */
+  readonly onCommit: () => void
+  /** Called when a cache may have become ready. */
+  readonly onProgress: () => void
   /** Called when a cache was added to `replicas`, or removed. */
   readonly onChange: (cache: string) => void
 }
@@ -56,6 +58,8 @@ export class RunningCaches {
   readonly #stopped = new Map<string, CacheReplica>()
   /** The caches that may differ from the catalog, each with its last failure if it had one. */
   readonly #unfinished = new Map<string, string | undefined>()
+  /** The caches that were added to this running node, and have not been ready yet. */
+  readonly #starting = new Set<string>()
   #state: 'joining' | 'running' | 'closed' = 'joining'
   #work: Promise<void> = Promise.resolve()
   /** Grows with each change of the catalog. */
@@ -80,7 +84,7 @@ export class RunningCaches {
 
   /**
    * Loads the stores, and applies what the node has heard of the catalog.
-   * @throws ConfigConflictError, StoreError
+   * @throws StoreError
    */
   async load (): Promise<void> {
     for (const [cache, replica] of this.replicas) {
@@ -90,11 +94,7 @@ export class RunningCaches {
         if (this.replicas.has(cache)) throw error // otherwise it was dropped meanwhile
       }
     }
-    while (this.#unfinished.size > 0) {
-      await this.#applyEach(error => {
-        throw error
-      })
-    }
+    await this.#applyEach()
   }
 
   /** Call it once the cluster can no longer reject this node. @throws StoreError */
@@ -129,12 +129,32 @@ export class RunningCaches {
       : `${name} cannot apply the change to ${cache}: ${failure}`
   }
 
-  /** Why a cache of the catalog is not running here yet, if there is one. */
+  /**
+   * Why the node is not ready. A new cache that cannot start must not make all nodes unready at
+   * once, so it counts only from when it was first ready.
+   */
   get waitsFor (): string | undefined {
-    const { catalog } = this.#parts.membership
-    const missing = this.#unfinished.keys()
-      .find(cache => catalog.created(cache) !== undefined && !this.replicas.has(cache))
-    return missing && this.workOn(missing)
+    for (const [cache, { readiness: { waitsFor } }] of this.replicators) {
+      if (waitsFor !== undefined && !this.#starting.has(cache)) return waitsFor
+    }
+    return undefined
+  }
+
+  #onProgress (cache: string): void {
+    const replicator = this.#starting.has(cache) ? this.replicators.get(cache) : undefined
+    if (replicator && replicator.readiness.waitsFor === undefined) this.#starting.delete(cache)
+    this.#parts.onProgress()
+  }
+
+  /**
+   * Refuses a message from a process that has missed a drop, or that is ahead of this node.
+   * @throws UnavailableError
+   */
+  assertGeneration (request: unknown): void {
+    const { op, cache, generation = 0 } = Object(request) as Record<string, unknown>
+    const own = this.#generationOf(cache as string)
+    if (own === undefined || own === generation || op === 'catalog') return
+    throw new UnavailableError(`cache ${cache as string} was dropped and created again`)
   }
 
   #generationOf (cache: string): number | undefined {
@@ -159,6 +179,7 @@ export class RunningCaches {
     const replica = this.replicas.get(cache) as CacheReplica
     this.replicas.delete(cache)
     this.replicators.delete(cache)
+    this.#starting.delete(cache)
     // A node that is closing closes this store with the others.
     if (this.#state !== 'closed') this.#stopped.set(cache, replica)
     this.#closeView(cache)
@@ -172,13 +193,10 @@ export class RunningCaches {
   }
 
   #applySoon (): void {
-    const { ports: { timers }, onEvent } = this.#context
+    const { timers } = this.#context.ports
     this.#work = this.#work.then(async () => {
       this.#retry?.cancel()
-      await this.#applyEach((error, cache) => {
-        this.#unfinished.set(cache, messageOf(error))
-        onEvent({ type: 'upkeep-failed', cache, work: 'catalog', error })
-      })
+      await this.#applyEach()
       const hasFailed = this.#unfinished.values().some(failure => failure !== undefined)
       this.#failures = hasFailed ? this.#failures + 1 : 0
       if (!hasFailed || this.#state === 'closed') return
@@ -186,7 +204,7 @@ export class RunningCaches {
     })
   }
 
-  async #applyEach (onFailed: (error: unknown, cache: string) => void): Promise<void> {
+  async #applyEach (): Promise<void> {
     for (const cache of [...this.#unfinished.keys()]) {
       if (this.#state === 'closed') return
       const changes = this.#changes
@@ -194,7 +212,8 @@ export class RunningCaches {
         await this.#apply(cache)
         if (changes === this.#changes) this.#unfinished.delete(cache)
       } catch (error) {
-        onFailed(error, cache)
+        this.#unfinished.set(cache, messageOf(error))
+        this.#context.onEvent({ type: 'upkeep-failed', cache, work: 'catalog', error })
       }
     }
   }
@@ -250,6 +269,7 @@ export class RunningCaches {
         writeSettings(self.name)
         replica.resumeGroups()
         replica.replicator.start()
+        this.#starting.add(cache)
       }
       this.#show(cache, replica)
     } catch (error) {
@@ -273,7 +293,7 @@ export class RunningCaches {
 
   /** @param writer the incarnation id of new entries. Default: that of this process */
   #make (cache: string, writer?: number): CacheReplica {
-    const { config, stores, self, membership, clock, onEvent } = this.#parts
+    const { config, stores, self, membership, clock, onCommit } = this.#parts
     const { shape, store, identity, migrated, generation } = stores.get(cache)
     const view = new CacheView(membership)
     this.#views.set(cache, view)
@@ -283,9 +303,13 @@ export class RunningCaches {
       ...this.#context,
       onEvent: (event: MillpondEvent) => {
         this.#context.onEvent(event)
-        onEvent(event)
+        if (event.type === 'store-committed') onCommit()
+        if (event.type === 'store-committed' || event.type === 'group-phase') {
+          this.#onProgress(cache)
+        }
       },
       cache,
+      generation,
       shape,
       topology: new Topology(shape),
       self,
@@ -302,7 +326,7 @@ export class RunningCaches {
     return new CacheReplica(context, { store, clock, indexes, budget, writer })
   }
 
-  /** Stops following the catalog. `replicas` no longer changes from this call on. */
+  /** No cache is added from this call on. Resolves once the change in progress has ended. */
   async close (): Promise<void> {
     const { stores } = this.#parts
     this.#state = 'closed'

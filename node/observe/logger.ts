@@ -122,6 +122,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
       return 'warn'
     case 'cache-created':
     case 'cache-dropped':
+    case 'store-deleted':
     case 'place-changed':
     case 'replicas-changed':
     case 'shards-changed':

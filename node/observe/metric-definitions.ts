@@ -404,6 +404,7 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       return count('millpond_connection_problems_total')
     case 'cache-created':
     case 'cache-dropped':
+    case 'store-deleted':
     case 'place-changed':
     case 'replicas-changed':
     case 'shards-changed':
@@ -810,6 +811,16 @@ export interface MeteringListener {
 
 export class Histograms {
   readonly #series = new Map<HistogramName, Map<string, Buckets>>()
+  /** Those of the current node or client, by cache. */
+  #meters = new Map<string, CacheMeters>()
+
+  /** Removes the series of a cache. */
+  forget (cache: string): void {
+    this.#meters.delete(cache)
+    for (const all of this.#series.values()) {
+      for (const labels of all.keys()) if (labels.includes(`cache="${cache}"`)) all.delete(labels)
+    }
+  }
 
   /** @param labels their values are cache names or fixed words, so they need no escaping */
   of (name: HistogramName, labels: Readonly<Record<string, string>>): Buckets {
@@ -842,7 +853,7 @@ export class Histograms {
     ): [unknown, Meter] => [request, meter('millpond_answer_duration_seconds', { request })]
     const answers = new Map(ANSWERED.map(answering))
     const [, other] = answering('other')
-    const caches = new Map<string, CacheMeters>()
+    const caches = this.#meters = new Map<string, CacheMeters>()
     const make = (cache: string): CacheMeters => {
       const delays = this.of('millpond_replication_delay_seconds', { cache })
       const ages = this.of('millpond_delivery_age_seconds', { cache })

@@ -223,9 +223,14 @@ export class StatusTotals {
     this.#last.set(key, value)
   }
 
-  /** Call it if the next status will come from another incarnation. */
-  forget (): void {
-    this.#last.clear()
+  /**
+   * Call it if the next status will come from another incarnation.
+   * @param cache default: all
+   */
+  forget (cache?: string): void {
+    for (const key of this.#last.keys()) {
+      if (cache === undefined || key.split(' ')[1] === cache) this.#last.delete(key)
+    }
   }
 }
 
@@ -274,6 +279,16 @@ export function createMetricSet (hasProcessMetrics = true): MetricSet {
     )
   const [counters, gauges] = [made(Counter, COUNTERS), made(Gauge, GAUGES)]
   const count: Count = (name, labels = {}, by = 1) => counters.get(name)?.inc(labels, by)
+  /** The caches that were dropped since the last scrape, and not created again. */
+  const dropped = new Set<string>()
+  async function removeDropped (): Promise<void> {
+    for (const counter of dropped.size === 0 ? [] : counters.values()) {
+      for (const { labels } of (await counter.get()).values) {
+        if (dropped.has(labels['cache'] as string)) counter.remove(labels)
+      }
+    }
+    dropped.clear()
+  }
   const set: SetGauge = (name, labels, value) => gauges.get(name)?.set(labels, value)
   const [histograms, totals] = [new Histograms(), new StatusTotals(count)]
   const build = { version: readVersion(), node_version: process.versions.node }
@@ -298,6 +313,12 @@ export function createMetricSet (hasProcessMetrics = true): MetricSet {
         const labels = { cache: event.cache, move: event.type }
         histograms.of('millpond_shard_move_seconds', labels).add(event.tookMs)
       }
+      if (event.type === 'cache-created') dropped.delete(event.cache)
+      if (event.type === 'cache-dropped') {
+        dropped.add(event.cache)
+        histograms.forget(event.cache)
+        totals.forget(event.cache)
+      }
       countEvent(event, count)
     },
     metering (clock) {
@@ -308,6 +329,7 @@ export function createMetricSet (hasProcessMetrics = true): MetricSet {
       })
     },
     async text (status) {
+      await removeDropped()
       if (status !== undefined) {
         // Values of the last scrape must not stay: a consumer group may be gone.
         for (const gauge of gauges.values()) gauge.reset()

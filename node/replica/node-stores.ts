@@ -4,7 +4,7 @@
  * settings and is part of every backup.
  */
 import * as v from '../../engine/checks/schema.js'
-import { ConfigError } from '../../engine/errors.js'
+import { ConfigConflictError, ConfigError } from '../../engine/errors.js'
 import { timeSlicerOf } from '../../engine/time-slices.js'
 import { defaultGroups, type CacheShape } from '../../replication/membership/cache-config.js'
 import { Catalog, CatalogEntries, type CatalogEntry,
@@ -89,7 +89,10 @@ export class NodeStores {
         )
       }
       await this.removeBefore(cache, created.generation)
-      await this.openCreated(cache, created)
+      await this.openCreated(cache, created).catch((error: unknown) => {
+        // Two creations have differed. The node must start, or it could never hear of the drop.
+        if (!(error instanceof ConfigConflictError)) throw error
+      })
     }
   }
 
@@ -169,6 +172,7 @@ export class NodeStores {
     const path = storePathOf(this.#config, cache)
     if (path === undefined) await removeOwn?.(cache)
     else removeStoreFiles(path)
+    this.#environment.onEvent({ type: 'store-deleted', cache })
     this.#unshelve(cache)
   }
 

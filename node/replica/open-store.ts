@@ -156,11 +156,12 @@ export async function openStore (
 ): Promise<OpenedStore> {
   const path = storePathOf(config, cache)
   const facts = {
+    // This is written first, because a drop deletes no store without it.
+    ...shape.generation !== undefined && { [GENERATION]: String(shape.generation) },
     cluster: config.cluster,
     cache,
     shards: String(shape.shards),
-    groups: String(shape.groups),
-    ...shape.generation !== undefined && { [GENERATION]: String(shape.generation) }
+    groups: String(shape.groups)
   }
   const onSlow = (): void => onEvent({ type: 'store-slow', cache })
   const store = open !== undefined
@@ -184,7 +185,7 @@ export async function openStore (
     if (path !== undefined) lastNode = store.getMeta('node')
     openedMs = Math.max(openedMs, Number(store.getMeta('opened') ?? 0) + 1)
     migrated = JSON.parse(store.getMeta(MIGRATED) ?? 'null') as MigratedStore | null ?? undefined
-    missing.push(...missingFacts(facts, name => store.getMeta(name), path))
+    missing.unshift(...missingFacts(facts, name => store.getMeta(name), path))
   } catch (error) {
     await undoAll([() => store.close()], ports.timers)
     throw error

@@ -8,7 +8,7 @@ import { pause } from '../../engine/async/timers.js'
 import type { Timers } from '../../engine/ports.js'
 import type { Membership } from '../../replication/membership/membership.js'
 import { isRetryable, type RequestClient } from '../client/request-client.js'
-import type { CatalogChange } from '../protocol/requests.js'
+import type { CatalogChange, ReadReply } from '../protocol/requests.js'
 
 export interface CatalogOptions {
   /** Called a few times a second with the reasons why the change is not finished. */
@@ -26,18 +26,23 @@ export interface CatalogContext {
 const POLL_MS = 200
 
 /**
- * @param node the node that checks the change
- * @throws AbortedError, ClosedError, and the errors of RequestClient.ask for that node
+ * @param deciders the nodes that can check the change, in the order to try them. Never empty
+ * @throws AbortedError, ClosedError, and the errors of RequestClient.ask for the last node tried
  */
 export async function changeCatalog (
   { requests, membership: { members, catalog }, timers }: CatalogContext,
-  node: string,
+  deciders: readonly string[],
   change: CatalogChange,
   { onWait, signal }: CatalogOptions
 ): Promise<void> {
   const { cache, type } = change
   const call = () => requests.begin({ ...signal && { signal } })
-  const { entries } = await requests.ask(node, 'catalog', { cache, change }, call())
+  const decide = ([node = '', ...others]: readonly string[]): Promise<ReadReply<'catalog'>> =>
+    requests.ask(node, 'catalog', { cache, change }, call()).catch((error: unknown) => {
+      if (others.length === 0 || !isRetryable(error)) throw error
+      return decide(others)
+    })
+  const { entries } = await decide(deciders)
   const reasonsAt = async (id: string): Promise<string[]> => {
     try {
       const { work, lack } = await requests.ask(id, 'catalog', { cache, entries }, call())

@@ -22,6 +22,7 @@ import type { Messenger, RequestKind } from '../../replication/transport/messeng
 import { subjectOfRequest, type Subjects } from '../../replication/transport/subjects.js'
 import { CHANGES_STATE, ReadReplies, type ReadReply, type ReadRequest,
   type RequestBody } from '../protocol/requests.js'
+import { withGeneration } from '../../replication/membership/catalog.js'
 import { isValidAcrossSplits, splitDuringCall } from '../protocol/splits.js'
 
 /* Distinguishes a slow node from a silent one, by tracking the open requests to each. */
@@ -135,6 +136,8 @@ export interface RequestClientOptions {
   /** The default timeout of a call. It also limits the first request to a node in any call. */
   readonly timeoutMs: number
   readonly limits: ReplyLimits
+  /** The generation of a cache that its requests are meant for (SPEC R70). Default: 0. */
+  readonly generationOf?: (cache: string) => number
   /** The node that this client runs on, which is called directly. */
   readonly self?: { readonly id: string, readonly answer: (request: unknown) => unknown }
 }
@@ -159,13 +162,20 @@ export class RequestClient {
   /** By call, the nodes that timed out on one of its requests. */
   readonly #silent = new WeakMap<Call, readonly string[]>()
   readonly #sizes: ReplySizes
-  #closed = false
+  readonly #connection: { isClosed: boolean }
 
-  constructor (options: RequestClientOptions) {
+  /** @param parent shares its measurements of the link, and closes together with this client */
+  constructor (options: RequestClientOptions, parent?: RequestClient) {
     this.#options = options
-    this.#sizes = new ReplySizes(options.ports.clock, options.limits)
-    this.awaited = new AwaitedNodes(options.ports.clock)
+    this.#sizes = parent ? parent.#sizes : new ReplySizes(options.ports.clock, options.limits)
+    this.awaited = parent?.awaited ?? new AwaitedNodes(options.ports.clock)
+    this.#connection = parent ? parent.#connection : { isClosed: false }
     this.#slicer = timeSlicerOf(options.ports)
+  }
+
+  /** A client whose requests never reach a later cache of the same name. */
+  forGeneration (generation: number): RequestClient {
+    return new RequestClient({ ...this.#options, generationOf: () => generation }, this)
   }
 
   /**
@@ -188,12 +198,14 @@ export class RequestClient {
   async ask<Op extends ReadRequest['op']> (
     node: string,
     op: Op,
-    request: RequestBody<Op>,
+    body: RequestBody<Op>,
     call: Call = this.begin({}),
     share?: TimeShare
   ): Promise<ReadReply<Op>> {
-    const { ports: { clock }, timeoutMs, self } = this.#options
+    const { ports: { clock }, timeoutMs, self, generationOf } = this.#options
     this.assertOpen()
+    const { cache = '' } = body as { readonly cache?: string }
+    const request = withGeneration(body, generationOf?.(cache))
     const what = `${op} request to node ${node}`
     if (node === self?.id) {
       return await this.inTurn(what, call, () => {
@@ -417,12 +429,12 @@ export class RequestClient {
    * asked in vain.
    */
   close (): void {
-    this.#closed = true
+    this.#connection.isClosed = true
   }
 
   /** @throws ClosedError */
   assertOpen (): void {
-    if (this.#closed) throw new ClosedError('connection')
+    if (this.#connection.isClosed) throw new ClosedError('connection')
   }
 }
 

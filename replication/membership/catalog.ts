@@ -34,6 +34,11 @@ export const CatalogEntries = v.array(v.union([
 ]))
 export type CatalogEntry = v.InferOutput<typeof CatalogEntries>[number]
 
+/** Marks a request to a node with the generation of its cache. Most caches have 0, or none. */
+export function withGeneration<T extends object> (request: T, generation = 0): T {
+  return generation === 0 ? request : { ...request, generation }
+}
+
 function keyOf ({ cache, field }: Pick<CatalogEntry, 'cache' | 'field'>): string {
   return field === null ? cache : `${cache} ${field}`
 }

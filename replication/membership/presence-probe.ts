@@ -92,10 +92,10 @@ export class UndiscoveredPeers {
   #losses = 0
 
   constructor (context: CacheAccess, incarnation: number) {
-    const { cache, messenger, subjects } = this.#context = context
+    const { messenger } = this.#context = context
     this.#incarnation = incarnation
     this.#subscriptions = [
-      messenger.serve(subjects.presence(cache, patternTokens(incarnation)), () => incarnation),
+      messenger.serve(this.#subjectOf(patternTokens(incarnation)), () => incarnation),
       messenger.transport.onConnection(connected => {
         if (!connected) this.#losses++
       })
@@ -137,9 +137,9 @@ export class UndiscoveredPeers {
   }
 
   async #probe (prefix: Prefix): Promise<Presence> {
-    const { cache, messenger, subjects, timing } = this.#context
+    const { messenger, timing } = this.#context
     try {
-      const subject = subjects.presence(cache, probeTokens(prefix))
+      const subject = this.#subjectOf(probeTokens(prefix))
       await messenger.request(subject, null, timing.requestTimeoutMs, {
         what: 'presence probe',
         changes: false
@@ -149,6 +149,12 @@ export class UndiscoveredPeers {
       if (error instanceof NobodyListensError) return 'nobody'
       return error instanceof TimeoutError ? 'silent' : 'somebody'
     }
+  }
+
+  /** A silent node that still runs a dropped cache has no data of a later one. */
+  #subjectOf (tokens: string): string {
+    const { cache, generation = 0, subjects } = this.#context
+    return subjects.presence(generation === 0 ? cache : `${cache}@${generation}`, tokens)
   }
 
   close (): void {

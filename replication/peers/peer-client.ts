@@ -16,6 +16,7 @@ import { intervals } from '../../engine/timing.js'
 import type { Residency } from '../../storage/residency.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext, ClusterContext } from '../contexts.js'
+import { withGeneration } from '../membership/catalog.js'
 import type { NodeIncarnation } from '../membership/heartbeat.js'
 import { zoneOf } from '../membership/placement.js'
 import { splitIntoRequests } from '../transport/envelope.js'
@@ -376,7 +377,8 @@ export class PeerClient {
   ): Promise<PeerAnswer<Op>> {
     const { cache, messenger, subjects, self, timing, ports: { clock } } = this.#context
     const askedMs = clock.monotonicMs()
-    const asked = { op, cache, to: peer.incarnation, ...request }
+    const { generation } = this.#context
+    const asked = withGeneration({ op, cache, to: peer.incarnation, ...request }, generation)
     const answer = await messenger.request(
       subjects.peer(peer.id, self.id),
       asked,

@@ -29,6 +29,7 @@ import { traceForward, tracesIn, type WriteTraces } from '../transport/tracing.j
 import type { OutgoingWrite } from './outgoing-write.js'
 import { outcomesIn, type WriteBatch, type WriteOutcome,
   type WriteOutcomes } from './write-protocol.js'
+import { withGeneration } from '../membership/catalog.js'
 import type { Restamping } from './write-versions.js'
 
 /* Chooses the replica for the next attempt of a write, and the timeout of that attempt. */
@@ -255,7 +256,7 @@ export class ReplicaRequests {
   ): WriteBatch {
     const leftMs = Math.max(0, endMs - this.#context.ports.clock.monotonicMs())
     const [first = number] = numbers.waiting
-    const message: WriteBatch = {
+    const message = withGeneration<WriteBatch>({
       cache: this.#context.cache,
       to: replica.incarnation,
       concern,
@@ -265,7 +266,7 @@ export class ReplicaRequests {
       number,
       first,
       ended: []
-    }
+    }, this.#context.generation)
     if (!isWhole) return message
     message.writes = bytes
     if (traces !== undefined) message.traces = traces

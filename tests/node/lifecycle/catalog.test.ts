@@ -1,6 +1,6 @@
 /** Caches and indexes are created and dropped on a running cluster (SPEC R70). */
 import test, { type ExecutionContext } from 'ava'
-import type { Cache, Where } from '../../../index.js'
+import { createMetrics, type Cache, type Where } from '../../../index.js'
 import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
 
 const SMALL = { shards: 4 }
@@ -179,8 +179,59 @@ test('a store that cannot be opened is reported, and tried again', async t => {
   })
   await cluster.time.advance(3000)
   t.regex([...reasons].join(), /c cannot apply the change to orders: .*the disk is full/)
-  t.regex(cluster.node('c').waitsFor ?? '', /the disk is full/)
   cluster.onStore = onStore
   await wait(creating)
-  t.is(cluster.node('c').waitsFor, undefined)
+  t.true('orders' in cluster.node('c').status().caches)
+})
+
+test('writes and commits for a dropped cache do not reach its successor', async t => {
+  const { cluster, client, wait, fill, keysIn } = await running(t)
+  await wait(client.createCache('orders', SMALL))
+  const old = (await cluster.connect('late')).cache('orders')
+  await fill(old)
+  const consumer = old.consume({ group: 'all' })
+  const { value: batch } = await wait(consumer.next())
+  cluster.network.partition('late', ['a', 'b', 'c'])
+  const late = Promise.allSettled([old.put('old', { n: 1 }), batch?.commit()])
+  await wait(client.dropCache('orders'))
+  await wait(client.createCache('orders', SMALL))
+  // It can send again, but does not hear of the drop.
+  cluster.network.heal()
+  cluster.network.partition(['a', 'b', 'c'], 'late', 'one-way')
+  await cluster.time.advance(2000)
+  cluster.network.heal()
+  t.deepEqual((await wait(late)).map(({ status }) => status), ['rejected', 'rejected'])
+  t.deepEqual(await keysIn(client.cache('orders')), [])
+  t.deepEqual(cluster.node('a').status().caches['orders']?.consumerGroups, [])
+})
+
+test('a new cache that has to wait leaves the nodes ready', async t => {
+  const { cluster, client, wait } = await running(t, { expectNodes: 3 })
+  cluster.kill('c')
+  const creating = client.createCache('orders', SMALL)
+  await cluster.time.advance(15_000)
+  t.regex(cluster.node('a').status().caches['orders']?.waitsFor ?? '', /1 more node/)
+  t.is(cluster.node('a').waitsFor, undefined)
+  await cluster.start('c')
+  await wait(creating)
+})
+
+test('a silent node with the dropped cache does not hold up its successor', async t => {
+  const { cluster, client, wait } = await running(t)
+  await wait(client.createCache('orders', SMALL))
+  cluster.network.partition('c', ['a', 'b', 'operator'])
+  await cluster.time.advance(5000)
+  await wait(client.dropCache('orders'))
+  await t.notThrowsAsync(wait(client.createCache('orders', SMALL)))
+})
+
+test('the metrics of a dropped cache go with it', async t => {
+  const { cluster, client, wait, restart } = await running(t)
+  const metrics = createMetrics({ processMetrics: false, lagEveryMs: 0 })
+  cluster.metrics.set('a', metrics)
+  await restart('a')
+  await wait(client.createCache('orders', SMALL))
+  t.regex(await wait(metrics.text()), /cache="orders"/)
+  await wait(client.dropCache('orders'))
+  t.notRegex(await wait(metrics.text()), /cache="orders"/)
 })

@@ -155,6 +155,7 @@ const EVENTS: {
   'shards-changed': [{ type: 'shards-changed', cache: 'c', shards: 8, before: 4 }, null],
   'cache-created': [{ type: 'cache-created', cache: 'c' }, null],
   'cache-dropped': [{ type: 'cache-dropped', cache: 'c' }, null],
+  'store-deleted': [{ type: 'store-deleted', cache: 'c' }, null],
   'place-changed': [{ type: 'place-changed', weight: 2, isDrained: false }, null],
   'subscription-allowed': [{ type: 'subscription-allowed', subject: 's' }, null],
   'hint-dropped': [{ type: 'hint-dropped', cache: 'c', count: 3 },
