@@ -1,10 +1,11 @@
 /** A NATS server, nodes with data directories and a client. Each server is a process of its own. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
+import { constants, tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { startNode, type MillpondProcess } from '../verification/chaos/cluster-nodes.js'
+import { startMillpond, startNode,
+  type MillpondProcess } from '../verification/chaos/cluster-nodes.js'
 import { startNatsServer } from '../verification/chaos/network-nats.js'
-import { connect, type Cache } from '../index.js'
+import { connect, type Cache, type MillpondClient } from '../index.js'
 import { ensureServer } from './ensure-server.js'
 
 export const [CLUSTER, CACHE] = ['bench', 'records']
@@ -19,9 +20,15 @@ export interface Place {
 export interface BenchCluster {
   readonly nats: { readonly url: string, readonly pid: number }
   readonly nodes: MillpondProcess[]
+  readonly client: MillpondClient
   readonly cache: Cache
-  /** Kills a node, and starts it again on its data. */
-  readonly restart: (node: number) => Promise<void>
+  /** Starts a further node, or one that has ended on its data. It does not wait for readiness. */
+  readonly launch: (node: number) => void
+}
+
+/** A signal would end the process without its exit handlers, which stop servers and remove data. */
+function exitOnSignal (signal: NodeJS.Signals): void {
+  process.exit(128 + constants.signals[signal])
 }
 
 export async function inPlace<T> (work: (place: Place) => Promise<T>): Promise<T> {
@@ -29,36 +36,55 @@ export async function inPlace<T> (work: (place: Place) => Promise<T>): Promise<T
   try {
     const folder = mkdtempSync(join(tmpdir(), 'millpond-bench-'))
     const teardown = (stop: () => unknown): void => stops.defer(stop as () => Promise<void>)
-    teardown(() => rmSync(folder, { recursive: true, maxRetries: 5 }))
+    const remove = (): void => rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
+    process.on('exit', remove)
+    teardown(() => process.off('exit', remove))
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+      process.on(signal, exitOnSignal)
+      teardown(() => process.off(signal, exitOnSignal))
+    }
+    teardown(remove)
     return await work({ folder, teardown })
   } finally {
     await stops.disposeAsync()
   }
 }
 
-/** @param flags of each node */
+/**
+ * @param flags of each node
+ * @param imports modules that each node loads first
+ */
 export async function startCluster (
   place: Place,
   flags: readonly string[],
-  nodeCount = 2
+  nodeCount = 2,
+  imports: readonly string[] = []
 ): Promise<BenchCluster> {
   ensureServer('nats-server')
   const nats = await startNatsServer()
   place.teardown(() => nats.stop())
-  const start = (n: number): Promise<MillpondProcess> =>
-    startNode(place, ['--nats', nats.url, '--cluster', CLUSTER, '--cache', CACHE, '--name', `n${n}`,
-      '--data', join(place.folder, String(n)), ...flags])
-  const nodes = await Promise.all(Array.from({ length: nodeCount }, (_, n) => start(n)))
+  const argsOf = (
+    n: number
+  ): string[] => ['--nats', nats.url, '--cluster', CLUSTER, '--cache', CACHE, '--name', `n${n}`,
+    '--data', join(place.folder, String(n)), ...flags]
+  const nodes = await Promise.all(
+    Array.from({ length: nodeCount }, (_, n) => startNode(place, argsOf(n), imports))
+  )
   const client = await connect({ cluster: CLUSTER, nats: { servers: nats.url } })
   place.teardown(() => client.close())
-  const restart = async (n: number): Promise<void> => {
-    await nodes[n]?.end('SIGKILL')
-    nodes[n] = await start(n)
+  const launch = (n: number): void => {
+    nodes[n] = startMillpond(place, ['node', ...argsOf(n)], imports)
   }
-  return { nats, nodes, cache: client.cache(CACHE), restart }
+  return { nats, nodes, client, cache: client.cache(CACHE), launch }
 }
 
 /** Linux only. */
 export function residentBytes (pid: number | undefined): number {
   return Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) * 1024
+}
+
+export function bytesIn (folder: string): number {
+  return readdirSync(folder, { recursive: true, withFileTypes: true }).filter(it => it.isFile())
+    .map(it => statSync(join(it.parentPath, it.name), { throwIfNoEntry: false })?.size ?? 0)
+    .reduce((sum, bytes) => sum + bytes, 0)
 }

@@ -3,6 +3,7 @@
  * target is missed.
  */
 import { Argument, Command, Option } from 'commander'
+import { messageOf } from '../engine/base/thrown.js'
 import { apiTable, runApi } from './api/api.js'
 import { bridgeTable, runBridge } from './bridge/bridge.js'
 import { callsTable, runCalls } from './calls/calls.js'
@@ -18,6 +19,7 @@ import { metricsTable, runMetrics } from './metrics/metrics.js'
 import { placementTable, runPlacement } from './placement/placement.js'
 import { regionsTable, runRegions } from './regions/regions.js'
 import { repairTable, runRepair } from './repair/repair.js'
+import { runScale, scaleTable } from './scale/scale.js'
 import { runSizing, sizingTable } from './sizing/sizing.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
@@ -33,6 +35,9 @@ interface Options {
   readonly only: string
   readonly records?: string
   readonly rate?: string
+  readonly memoryMib?: string
+  readonly minutes?: string
+  readonly profile?: string
   readonly shards: string
   readonly runs: string
   readonly workload: keyof typeof WORKLOADS
@@ -99,6 +104,16 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
     const report = await runRepair(quick, only)
     return { report, text: repairTable(report) }
   },
+  scale: async ({ quick, only, profile, ...given }) => {
+    const [records, memoryMib, minutes] = [given.records, given.memoryMib, given.minutes]
+      .map(it => it === undefined ? it : Number(it))
+    const options = { quick, only, profile, records, memoryMib, minutes }
+    const report = await runScale(options, console.error).catch((refusal: unknown) => {
+      console.error(messageOf(refusal))
+      return process.exit(2)
+    })
+    return { report, text: scaleTable(report) }
+  },
   sizing: async ({ quick, only }) => {
     const report = await runSizing(quick, only)
     return { report, text: sizingTable(report) }
@@ -146,12 +161,13 @@ await new Command('bench')
   .option(
     '--only <text>',
     'measure only what has this text in its name (`versions`, `storage`, `calls`, `growth`, ' +
-      '`repair`, `regions`, `sizing`, `versus`)',
+      '`repair`, `regions`, `scale`, `sizing`, `versus`)',
     ''
   )
   .option(
     '--records <number>',
-    'the records of `turns` (default: 200000), `calls`, `split` and `versus` (1000000)'
+    'the records of `turns` (default: 200000), `calls`, `split` and `versus` (1000000), and ' +
+      '`scale` (50000000 in memory, 100000000 cold)'
   )
   .option('--shards <number>', 'the shards of `versus`', '64')
   .option('--runs <number>', 'how often `versus` measures each system', '3')
@@ -160,6 +176,16 @@ await new Command('bench')
       .default('orders')
   )
   .option('--rate <number>', 'the writes per second of `split` (default: 20000)')
+  .option(
+    '--memory-mib <number>',
+    'the budget of the cold part of `scale` (default: 4096 for each 100000000 records)'
+  )
+  .option(
+    '--minutes <number>',
+    'the time limit for each load, full read and fetch of `scale` (default: 2, and 1 more for ' +
+      'each million records)'
+  )
+  .option('--profile <folder>', 'where `scale` writes a CPU profile of each node for each phase')
   .action(async (suite: string, options: Options) => {
     const { report, text } = await (SUITES[suite] as (options: Options) => Promise<Measured>)(
       options

@@ -1,20 +1,18 @@
-/** What each call costs beside `putMany`, and what becomes of it on disk and under overload. */
+/** What each call costs beside `putMany`, and what becomes of it under overload. */
 import { atLeast, atMost, short, table, targetsTable, type Target } from '../measure.js'
-import { measureColdGets, type ColdRate } from './cold-gets.js'
 import { measureInterfaces } from './interfaces.js'
 import type { Rate } from './load.js'
 import { measureOverload } from './overload.js'
 
 export interface CallsReport {
   readonly suite: 'calls'
-  readonly rates: Record<string, Rate & Partial<ColdRate>>
+  readonly rates: Record<string, Rate>
   readonly targets: readonly Target[]
   readonly pass: boolean
 }
 
 const PARTS = {
   interfaces: { measure: measureInterfaces, records: 300_000, forMs: 3000 },
-  cold: { measure: measureColdGets, records: 2_000_000, forMs: 10_000 },
   overload: { measure: measureOverload, records: 300_000, forMs: 15_000 }
 }
 const BATCHED = ['put', 'put with ttlMs', 'patch', 'increment', 'addToSet', 'delete', 'Sink',
@@ -42,8 +40,6 @@ export async function runCalls (
     ...Object.keys(rates).filter(name => name.startsWith('one hot counter'))
       .map(name => atLeast(name, perSecond(name), 20_000)),
     atMost('get beside writes, p95, ms', rates['get, beside 20,000 writes/s']?.p95Ms ?? NaN, 3),
-    ...Object.keys(rates).filter(name => name.startsWith('cold'))
-      .map(name => atLeast(name, perSecond(name), 10_000)),
     atLeast(
       '16 clients / 1 client',
       perSecond('putMany, 16 clients') / perSecond('putMany, 1 client'),
@@ -55,8 +51,8 @@ export async function runCalls (
 
 export function callsTable ({ rates, targets }: CallsReport): string {
   const rows = Object.entries(rates).map((
-    [name, { perSecond, p95Ms = NaN, residentBytes = NaN }]
-  ) => [name, ...[perSecond, p95Ms, residentBytes].map(short)])
-  const head = ['', 'per second', 'p95, ms', 'resident bytes']
+    [name, { perSecond, p95Ms = NaN }]
+  ) => [name, ...[perSecond, p95Ms].map(short)])
+  const head = ['', 'per second', 'p95, ms']
   return [table([head, ...rows]), targetsTable(targets)].join('\n\n')
 }

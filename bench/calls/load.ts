@@ -4,7 +4,7 @@ import { machineMs, quantile } from '../measure.js'
 import { BATCH } from '../versus/systems.js'
 import type { Row } from '../versus/workloads.js'
 
-const BATCHES_IN_FLIGHT = 4
+export const BATCHES_IN_FLIGHT = 4
 
 export interface Rate {
   readonly perSecond: number
@@ -16,12 +16,13 @@ export interface Rate {
 export async function repeat (
   forMs: number,
   atOnce: number,
-  call: (n: number) => Promise<unknown>
+  call: (n: number) => Promise<unknown>,
+  mostCalls = Infinity
 ): Promise<Required<Rate>> {
   const [fromMs, latencies] = [machineMs(), [] as number[]]
   let next = 0
   await Promise.all(Array.from({ length: atOnce }, async () => {
-    for (let askedMs = fromMs; askedMs < fromMs + forMs;) {
+    for (let askedMs = fromMs; askedMs < fromMs + forMs && next < mostCalls;) {
       await call(next++)
       const nowMs = machineMs()
       latencies.push(nowMs - askedMs)

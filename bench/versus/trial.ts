@@ -1,9 +1,9 @@
 /** One run of one system: writer, servers and consumer are processes of their own. Linux only. */
-import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { inPlace, residentBytes } from '../cluster.js'
+import { bytesIn, inPlace, residentBytes } from '../cluster.js'
 import { BenchProcess } from '../engine/engine-rounds.js'
 import { machineMs, quantile } from '../measure.js'
 import type { ConsumerReport, ConsumerTask } from './consumer-process.js'
@@ -186,10 +186,4 @@ function processorUs (pids: readonly number[]): number {
   return pids.flatMap(pid =>
     readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]?.split(' ').slice(11, 15) ?? []
   ).reduce((sum, ticks) => sum + Number(ticks) * US_PER_TICK, 0)
-}
-
-function bytesIn (folder: string): number {
-  return readdirSync(folder, { recursive: true, withFileTypes: true }).filter(it => it.isFile())
-    .map(it => statSync(join(it.parentPath, it.name), { throwIfNoEntry: false })?.size ?? 0)
-    .reduce((sum, bytes) => sum + bytes, 0)
 }

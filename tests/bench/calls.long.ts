@@ -4,6 +4,6 @@ import { runCalls } from '../../bench/calls/calls.js'
 
 test('each call is measured', async t => {
   const { rates } = await runCalls(true, '')
-  t.true(['Sink', 'cold get, after a kill', 'putMany, 16 clients'].every(name => name in rates))
+  t.true(['Sink', 'putMany, 16 clients'].every(name => name in rates))
   t.deepEqual(Object.entries(rates).filter(([, { perSecond }]) => !(perSecond > 0)), [])
 })
