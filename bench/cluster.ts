@@ -1,6 +1,6 @@
 /** A NATS server, nodes with data directories and a client. Each server is a process of its own. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
-import { constants, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { startMillpond, startNode,
   type MillpondProcess } from '../verification/chaos/cluster-nodes.js'
@@ -26,11 +26,6 @@ export interface BenchCluster {
   readonly launch: (node: number) => void
 }
 
-/** A signal would end the process without its exit handlers, which stop servers and remove data. */
-function exitOnSignal (signal: NodeJS.Signals): void {
-  process.exit(128 + constants.signals[signal])
-}
-
 export async function inPlace<T> (work: (place: Place) => Promise<T>): Promise<T> {
   const stops = new AsyncDisposableStack()
   try {
@@ -39,10 +34,6 @@ export async function inPlace<T> (work: (place: Place) => Promise<T>): Promise<T
     const remove = (): void => rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
     process.on('exit', remove)
     teardown(() => process.off('exit', remove))
-    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-      process.on(signal, exitOnSignal)
-      teardown(() => process.off(signal, exitOnSignal))
-    }
     teardown(remove)
     return await work({ folder, teardown })
   } finally {

@@ -2,6 +2,7 @@
  * `npm run bench -- [suite] [--json] [--quick]`: measures, prints, and ends with status 1 when a
  * target is missed.
  */
+import { constants } from 'node:os'
 import { Argument, Command, Option } from 'commander'
 import { messageOf } from '../engine/base/thrown.js'
 import { apiTable, runApi } from './api/api.js'
@@ -107,6 +108,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   scale: async ({ quick, only, profile, ...given }) => {
     const [records, memoryMib, minutes] = [given.records, given.memoryMib, given.minutes]
       .map(it => it === undefined ? it : Number(it))
+    // A signal would end the process without its exit handlers, which remove the data.
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+      process.on(signal, () => process.exit(128 + constants.signals[signal]))
+    }
     const options = { quick, only, profile, records, memoryMib, minutes }
     const report = await runScale(options, console.error).catch((refusal: unknown) => {
       console.error(messageOf(refusal))

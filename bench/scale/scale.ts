@@ -50,7 +50,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   memory: { measure: measureMemory, fullRecords: 50_000_000, stores: 1 },
   cold: { measure: measureCold, fullRecords: 100_000_000, fullMemoryMib: 4096, stores: 2 }
 }
-const QUICK_RECORDS = 20_000
+const QUICK_RECORDS = 6000
 const MIB = 2 ** 20
 const DISK_BYTES_PER_RECORD = RECORD_BYTES * 1.5
 /** As `versus` measures it after loading. */
