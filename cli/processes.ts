@@ -6,7 +6,6 @@
  * single node keeps its data when it gets more processes.
  */
 import { readdirSync } from 'node:fs'
-import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import { errorCodeOf, messageOf } from '../engine/base/thrown.js'
 import { describe, isToken, MAX_NAME_CHARS } from '../engine/checks/arguments.js'
@@ -42,7 +41,7 @@ export function settingsOfProcess (
   { config, processes, metricsPort }: MachineSettings,
   number: number
 ): Pick<MachineSettings, 'config' | 'metricsPort'> {
-  const { name, dataDir } = config
+  const { name, dataDir, memoryBudgetBytes } = config
   return {
     config: {
       ...config,
@@ -50,7 +49,7 @@ export function settingsOfProcess (
       ...name !== undefined && { name: nameOfProcess(name, number) },
       ...dataDir !== undefined && {
         dataDir: directoryOfProcess(dataDir, number),
-        memoryBudgetBytes: budgetOfProcess(config, processes)
+        memoryBudgetBytes: Math.floor((memoryBudgetBytes ?? defaultBudgetBytes()) / processes)
       }
     },
     metricsPort: metricsPort === undefined || metricsPort === 0
@@ -66,13 +65,6 @@ export function settingsOfProcess (
 function expectedMachines ({ expectNodes, caches }: NodeConfig): number {
   return expectNodes ??
     Math.max(...Object.values(caches).map(({ replicas }) => replicas ?? defaultSettings.replicas))
-}
-
-/** The processes share the memory of the machine, but each has a heap limit of its own. */
-function budgetOfProcess ({ memoryBudgetBytes }: NodeConfig, processes: number): number {
-  if (memoryBudgetBytes !== undefined) return Math.floor(memoryBudgetBytes / processes)
-  const ofMachine = defaultBudgetBytes([process.constrainedMemory(), totalmem()])
-  return Math.min(defaultBudgetBytes(), Math.floor(ofMachine / processes))
 }
 
 /** @throws ConfigError if a setting is valid for one node, but not for this many */

@@ -312,7 +312,10 @@ export class Caches {
       dispatcherOf: tracing && (options => new TracedDispatcher(options, tracing)),
       writer: this.#writer,
       nextOperation: () => ++this.#operations,
-      readers: { ...this.#readers(router, requests), replicaToRead: key => forwarder.replicaToRead(key) },
+      readers: {
+        ...this.#readers(router, requests),
+        replicaToRead: key => forwarder.replicaToRead(key)
+      },
       meter: this.#context.metering?.of(name).put,
       onWriteFailed: this.#failures.add,
       ...local === undefined ? {} : { local }

@@ -332,11 +332,11 @@ export const nodeConfig = (limits: Limits) =>
      */
     durability: v.optional(v.picklist(['async', 'sync']), defaultSettings.durability),
     /**
-     * The heap that the records and indexes of all caches may use, in bytes from 1,024 up. Beyond
+     * The memory that the records and indexes of all caches may use, in bytes from 1,024 up. Beyond
      * it, the least used shards are evicted to disk, so a smaller budget makes more calls wait for
      * the disk. The largest shard must still fit into the process. It needs a `dataDir`, or a store
-     * with `cold`. Default: half of the cgroup's memory limit, or else of RAM, and at most half of
-     * V8's heap limit.
+     * with `cold`. Of it, indexes, counters and sets get at most half of V8's heap limit. Default:
+     * half of the cgroup's memory limit, or else of RAM.
      */
     memoryBudgetBytes: v.optional(wholeNumber(1024, Number.MAX_SAFE_INTEGER)),
     /**

@@ -169,12 +169,16 @@ export function keepHeapTight (budgetBytes: number): void {
 }
 
 /**
- * The default memory budget: half of the lowest of these limits. Records live in V8's heap, which
- * by default ends at 4 GiB whatever the machine. A cgroup without a limit reports 0, undefined or
- * 2^64.
+ * The default memory budget: half of the lowest of these limits. A cgroup without a limit reports
+ * 0, undefined or 2^64.
  */
 export function defaultBudgetBytes (
-  limitsBytes = [process.constrainedMemory(), totalmem(), getHeapStatistics().heap_size_limit]
+  limitsBytes = [process.constrainedMemory(), totalmem()]
 ): number {
   return Math.floor(Math.min(...limitsBytes.filter(bytes => bytes > 0)) / 2)
+}
+
+/** How much of any budget may lie in V8's heap, which by default ends at 4 GiB on any machine. */
+export function heapBudgetBytes (): number {
+  return Math.floor(getHeapStatistics().heap_size_limit / 2)
 }

@@ -125,6 +125,17 @@ async function checkedBlock (
   )
 }
 
+/** A binary search, because a shard may have tens of thousands of blocks. */
+function blockOfEntry (directory: Snapshot['directory'], entry: number): number {
+  let [low, high] = [0, directory.length]
+  while (low < high) {
+    const middle = low + high >>> 1
+    if ((directory[middle]?.entriesBefore ?? 0) <= entry) low = middle + 1
+    else high = middle
+  }
+  return low - 1
+}
+
 class BlockReads {
   readonly #source: BlockSource
   readonly #read = new Map<number, Promise<Uint8Array>>()
@@ -170,7 +181,7 @@ class BlockReads {
     if (entries.length > limits.maxExcerptItems) return false
     const mostReads = this.looks + limits.maxBlockReadsPerPage
     for (const entry of entries) {
-      const index = directory.findLastIndex(({ entriesBefore }) => entriesBefore <= entry)
+      const index = blockOfEntry(directory, entry)
       const places = this.#places.get(index) ?? new Set()
       this.#places.set(index, places.add(entry - (directory[index]?.entriesBefore ?? 0)))
       this.#once(index).catch(() => {}) // The error surfaces again when the block is needed.

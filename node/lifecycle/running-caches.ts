@@ -29,7 +29,7 @@ import { drawIncarnation, undoAll, type NodeContext } from '../context.js'
 import type { MillpondEvent } from '../events.js'
 import { CacheReplica } from '../replica/cache-replica.js'
 import type { NodeStores } from '../replica/node-stores.js'
-import { defaultBudgetBytes } from '../system.js'
+import { defaultBudgetBytes, heapBudgetBytes } from '../system.js'
 import type { NodeSelf } from './node-state.js'
 
 export interface RunningCachesParts {
@@ -70,7 +70,10 @@ export class RunningCaches {
   constructor (context: NodeContext, parts: RunningCachesParts) {
     const { config, stores, membership: { catalog } } = this.#parts = parts
     this.#context = context
-    this.#budget = new MemoryBudget(config.memoryBudgetBytes ?? defaultBudgetBytes())
+    this.#budget = new MemoryBudget(
+      config.memoryBudgetBytes ?? defaultBudgetBytes(),
+      heapBudgetBytes()
+    )
     this.#rates = repairRateLimiterOf(context, config.repair)
     catalog.onChange(() => this.#onCatalogChange())
     catalog.merge(stores.savedCatalog)

@@ -585,7 +585,7 @@ function withinBudget (context: CacheContext, budget: MemoryBudget | undefined):
   const { limits } = context
   const maxResendBytes = Math.max(
     limits.maxDiffReplyBytes,
-    Math.floor((budget?.bytes ?? Infinity) / 16)
+    Math.floor((budget?.heapBytes ?? Infinity) / 16)
   )
   return maxResendBytes < limits.maxResendBytes
     ? { ...context, limits: { ...limits, maxResendBytes } }

@@ -325,7 +325,7 @@ class Spiller {
 
   get #pressureBytes (): number {
     const { budget, limits } = this.#context
-    return Math.max(limits.minPressureBytes, budget.bytes * PRESSURE_SHARE)
+    return Math.max(limits.minPressureBytes, budget.heapBytes * PRESSURE_SHARE)
   }
 
   async #round (): Promise<void> {
@@ -586,7 +586,10 @@ export class ColdShards {
       stored,
       shard => this.tasks.compactForReads(shard)
     )
-    this.temporaryShardBytes = Math.max(limits.minGuestBytes, budget.bytes * TEMPORARY_SHARD_SHARE)
+    this.temporaryShardBytes = Math.max(
+      limits.minGuestBytes,
+      budget.heapBytes * TEMPORARY_SHARD_SHARE
+    )
     const windows = this.windows = new KeyWindows(
       context,
       shard => Math.max(this.temporaryShardBytes / 2, this.guessedBytes(shard) / MOST_PASSES)

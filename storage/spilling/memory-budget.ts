@@ -167,6 +167,8 @@ const MIN_SHARD_SHARE = 0.25
 /** A cache that shares the budget. */
 interface BudgetUser {
   readonly residentBytes: () => number
+  /** The part of `residentBytes` that lies outside the JavaScript heap. */
+  readonly packedBytes: () => number
   /** The memory that the cache uses apart from its resident shards. */
   readonly otherBytes: () => number
   readonly onTemporaryShard: (shard: number) => void
@@ -185,12 +187,17 @@ export class MemoryBudget {
   #ranges: Array<{ user: BudgetUser, firstId: number, firstShard: number }> = []
   #agedMs: number | undefined
 
-  constructor (readonly bytes: number) {
+  /** The part of the budget that may be objects on the heap. */
+  readonly heapBytes: number
+
+  /** @param heapBytes the most that the heap may hold, however large the budget is */
+  constructor (readonly bytes: number, heapBytes = Infinity) {
+    this.heapBytes = Math.min(bytes, heapBytes)
     this.hot = new HotSet(0, id => {
       const range = this.#ranges.findLast(({ firstId }) => firstId <= id)
       range?.user.onTemporaryShard(range.firstShard + id - range.firstId)
     })
-    this.hot.fit(bytes * HOT_SHARE)
+    this.hot.fit(this.heapBytes * HOT_SHARE)
   }
 
   join (user: BudgetUser): void {
@@ -230,7 +237,12 @@ export class MemoryBudget {
   }
 
   get #forShards (): number {
-    return Math.max(this.bytes * MIN_SHARD_SHARE, this.bytes - this.#sum(user => user.otherBytes()))
+    const otherBytes = this.#sum(user => user.otherBytes())
+    const left = (bytes: number): number => Math.max(bytes * MIN_SHARD_SHARE, bytes - otherBytes)
+    const resident = this.#sum(user => user.residentBytes())
+    const onHeap = resident - this.#sum(user => user.packedBytes())
+    // Further shards are taken to be like the resident ones.
+    return Math.min(left(this.bytes), left(this.heapBytes) * (onHeap > 0 ? resident / onHeap : 1))
   }
 
   #sum (of: (user: BudgetUser) => number): number {
@@ -249,6 +261,8 @@ const STALE_SHARE = 1 / 8
 interface ResidentShard {
   readonly found: Shard
   bytes: number
+  /** The part of `bytes` outside the heap. */
+  packedBytes: number
   /** Heap bytes at the last measurement. */
   measuredBytes: number
   heapEntries: number
@@ -286,6 +300,7 @@ export class MemoryAccount {
   /** For each split, latest first: its lowest shard number, and the offset from number to id. */
   readonly #splitRanges: Array<readonly [least: number, shift: number]> = []
   #changed: ResidentShard[] = []
+  #packedBytes = 0
 
   constructor (options: MemoryAccountOptions) {
     const { budget, shards, otherBytes, onWork } = this.#options = options
@@ -295,6 +310,7 @@ export class MemoryAccount {
     this.#user = {
       otherBytes,
       residentBytes: () => this.bytes,
+      packedBytes: () => this.#packedBytes,
       onTemporaryShard: shard => this.touch(shard, false),
       onExcess: () => {
         if (this.temporaryShards.size > 0) onWork()
@@ -334,9 +350,12 @@ export class MemoryAccount {
   add (found: Shard, bytes: number): void {
     const { shard } = found
     if (this.#residents[shard] !== undefined) return
+    const packedBytes = Math.min(bytes, found.memory.tableBytes)
+    this.#packedBytes += packedBytes
     this.#residents[shard] = {
       found,
       bytes,
+      packedBytes,
       measuredBytes: 0,
       heapEntries: 0,
       loggedEntries: 0,
@@ -353,6 +372,7 @@ export class MemoryAccount {
   /** Removes a shard that is neither in memory nor being loaded. */
   remove (shard: number): void {
     this.bytes -= this.bytesOf(shard)
+    this.#packedBytes -= this.#residents[shard]?.packedBytes ?? 0
     if (this.#residents[shard] !== undefined) this.shards--
     this.#residents[shard] = undefined
     this.temporaryShards.delete(shard)
@@ -462,6 +482,8 @@ export class MemoryAccount {
       (isStale ? 0 : Math.round(grown))
     if (this.#residents[shard] === resident) {
       this.bytes += bytes - resident.bytes
+      this.#packedBytes += memory.tableBytes - resident.packedBytes
+      resident.packedBytes = memory.tableBytes
       this.#hot.resize(this.#idOf(shard), resident.bytes = bytes)
     }
     return isStale ? 1 + resident.heapEntries : 1

@@ -367,7 +367,7 @@ export class ColdReaders {
   }
 
   trim (isInUse: (shard: number) => boolean): void {
-    const mostBytes = this.#context.budget.bytes * BUDGET_SHARE
+    const mostBytes = this.#context.budget.heapBytes * BUDGET_SHARE
     let left = this.#kept.size
     for (const shard of this.#kept.keys()) {
       if (this.bytes <= mostBytes || --left === 0) break

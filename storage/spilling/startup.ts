@@ -287,7 +287,7 @@ export async function readBack (
   const storeBytes = await cold.bytes()
   let rows = first
   const mostBytes = Math.min(
-    budget.bytes / 2 / budget.caches,
+    budget.heapBytes / 2 / budget.caches,
     limits.maxCheckedStoreBytes * HEAP_PER_FILE_BYTE
   )
   if (storeBytes <= limits.maxCheckedStoreBytes && (rows?.bytes ?? storeBytes) <= mostBytes) {
