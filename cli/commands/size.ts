@@ -314,8 +314,8 @@ export const INCREMENT_COSTS = { heapBytes: 16, diskBytes: 64 } as const
  * USABLE_SHARE of each resource while one node is down. More nodes are not always better, because
  * each receives the heartbeats of all others, so the sizes are tried in order.
  *
- * The share of the fullest node comes from the product's own placement. That depends on the names
- * of the cache and the nodes, so the worst result of a few cache names is used.
+ * The share of the fullest node comes from the product's own placement. Below its cap, that depends
+ * on the names of the cache and the nodes, so the worst result of a few cache names is used.
  */
 
 const SIZED_RESOURCES = ['memory', 'processor', 'disk', 'network'] as const

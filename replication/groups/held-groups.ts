@@ -119,7 +119,7 @@ export class HeldGroups {
     this.#fragments.delete(group)
   }
 
-  /** The owners of a group as this node sees them, best first. */
+  /** The owners of a group as this node sees them. Equal views give the same order. */
   owners (group: number): readonly string[] {
     return this.#owners[group] ?? []
   }
@@ -186,7 +186,7 @@ export class HeldGroups {
    * joins.
    */
   precomputePlacement (): void {
-    this.#placement.among(this.#peers.places())
+    this.#placement.prepare(this.#peers.places())
   }
 
   /** Recomputes the owners. Call this whenever the view has changed. */

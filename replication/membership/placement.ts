@@ -1,16 +1,19 @@
 /**
  * Replica placement across zones and hosts, without a coordinator. Every node computes the same
- * owners from the same member list, so no table is sent. A node that joins or leaves moves only the
- * placement groups that it gains or loses.
+ * owners from the same member list, so no table is sent. A node that joins or leaves moves the
+ * placement groups that it gains or loses, and a few more to keep the other nodes even.
  *
  * It uses weighted rendezvous hashing: each member draws a score for each group, and the highest R
  * own it, preferring distinct zones and then distinct hosts (SPEC R40). Sources: Thaler &
  * Ravishankar, "A Name-Based Mapping Scheme for Rendezvous" (1996); weights after Schindelhauer &
- * Schomaker, "Weighted Distributed Hash Tables" (2005): score = -weight / ln(hash).
+ * Schomaker, "Weighted Distributed Hash Tables" (2005): score = -weight / ln(hash). The number of
+ * groups on each node is then capped (load-cap.ts). So an owner need not rank among the highest R,
+ * and any change of the members can take a group from a node that stays.
  */
 import { hash32 } from '../../engine/base/hash.js'
 import type { Pace } from '../../engine/timing.js'
 import type { CacheShape } from './cache-config.js'
+import { capLoads, type Bidder } from './load-cap.js'
 
 /*
  * The distance between two processes, by their configured zones and hosts (SPEC R41).
@@ -125,15 +128,15 @@ export function rank (cache: string, group: number, members: readonly Place[]): 
     .map(({ id }) => id)
 }
 
-interface Candidate {
-  readonly id: string
-  readonly weight: number
-  readonly zone: string
-  readonly host: string
+interface Candidate extends Bidder {
   readonly isLast: boolean
-  /** By placement group. */
-  readonly draws: Float64Array
 }
+
+/**
+ * With fewer placement groups, loads are not capped. One group is then more than a tenth of a share
+ * in all but the smallest clusters, so a cap would move data and still miss its bound.
+ */
+export const MIN_CAPPED_GROUPS = 32
 
 /**
  * Computes the owners of all placement groups of a cache, incrementally as members join and leave.
@@ -141,39 +144,50 @@ interface Candidate {
  * 200 members and 1,024 groups need 200,000 draws, so a member's draws are cached while it is in
  * view. If all owners of a group have stayed, only new members are compared with them: a member
  * that lost against them before still loses. That holds only because each host lies within one zone
- * (hostOf).
+ * (hostOf). The cap is applied to that result, and never to an earlier capped one, so the owners do
+ * not depend on the order in which members came and went.
  */
 export class Placement {
   readonly #cache: string
   readonly #shape: Pick<CacheShape, 'replicas'>
   #candidates: ReadonlyMap<string, Candidate> = new Map()
-  /** By placement group, best first. */
-  #owners: ReadonlyArray<readonly Candidate[]>
+  /** By placement group, its owners before the cap, best first. */
+  #uncapped: ReadonlyArray<readonly Candidate[]>
 
   /** @param shape its number of replicas may change later */
   constructor (cache: string, shape: Omit<CacheShape, 'shards'>) {
     this.#cache = cache
     this.#shape = shape
-    this.#owners = Array.from({ length: shape.groups }, () => [])
+    this.#uncapped = Array.from({ length: shape.groups }, () => [])
   }
 
   /**
-   * For each placement group, its owners, best first. There are `replicas` of them if enough
-   * members exist.
+   * For each placement group, its owners, in the same order on every node. There are `replicas` of
+   * them if enough members exist.
    */
   among (members: readonly Place[]): string[][] {
+    this.prepare(members)
+    const { replicas } = this.#shape
+    // If there are no more takers than replicas, each owns every group, and no copy can move.
+    const takers = [...this.#candidates.values()].filter(({ isLast }) => !isLast)
+    const isCapped = this.#uncapped.length >= MIN_CAPPED_GROUPS && takers.length > replicas
+    const owners = isCapped ? capLoads(this.#uncapped, takers, replicas) : this.#uncapped
+    return owners.map(each => each.map(({ id }) => id))
+  }
+
+  /** Does the part of `among` that later calls reuse: the draws, and the owners before the cap. */
+  prepare (members: readonly Place[]): void {
     const before = this.#candidates
     const { replicas } = this.#shape
     const now = members.filter(({ weight = 1 }) => weight > 0).map(each => this.#candidate(each))
     const fresh = now.filter(each => before.get(each.id) !== each)
     this.#candidates = new Map(now.map(each => [each.id, each]))
-    this.#owners = this.#owners.map((owners, group) => {
+    this.#uncapped = this.#uncapped.map((owners, group) => {
       // The best of the `isLast` members depends on the zones of all that are picked before it.
       const haveStayed = owners.length >= replicas &&
         owners.every(each => !each.isLast && this.#candidates.get(each.id) === each)
       return pick(haveStayed ? [...owners, ...fresh] : now, group, replicas)
     })
-    return this.#owners.map(owners => owners.map(({ id }) => id))
   }
 
   /** Returns the same object as before if the member has not changed. */
@@ -184,7 +198,7 @@ export class Placement {
     const isThere = known?.zone === zone && known.host === host
     if (isThere && known.weight === weight && known.isLast === isLast) return known
     const draws = known?.draws ??
-      Float64Array.from(this.#owners, (_, group) => drawOf(this.#cache, group, id))
+      Float64Array.from(this.#uncapped, (_, group) => drawOf(this.#cache, group, id))
     return { id, weight, zone, host, isLast, draws }
   }
 }

@@ -1,11 +1,12 @@
 /**
- * Placement: pure, stable for ever, fair by weight, spread over zones, and moving no more than it
- * must.
+ * Placement: pure, stable for ever, even by weight, spread over zones, and moving little more than
+ * it must.
  */
 import test from 'ava'
-import { DRAINED_WEIGHT, Placement, rank,
+import { DRAINED_WEIGHT, MIN_CAPPED_GROUPS, Placement, rank,
   type Place } from '../../../replication/membership/placement.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
+import { seedsWithinBudget } from '../../support/properties.js'
 
 const GROUPS = 1024
 const GOLDEN = ['db', 'ca', 'ac', 'ad', 'ab', 'cb', 'ba', 'da']
@@ -16,6 +17,16 @@ const all = (members: readonly Place[], replicas: number): string[][] =>
 test('golden values: changing them moves the data of every cluster', t => {
   const owners = all(places('a', 'b', 'c', 'd'), 2)
   t.deepEqual(owners.slice(0, GOLDEN.length).map(ids => ids.join('')), GOLDEN)
+})
+
+test('golden values of the cap: changing them moves data too', t => {
+  const owners = new Placement('prices', { groups: 32, replicas: 2 })
+    .among(places('a', 'b', 'c', 'd', 'e', 'f'))
+  t.is(
+    owners.map(ids => ids.join('')).join(' '),
+    'db ca af ad ab fe ba de ea ec da fe ac ef ab bd ' +
+      'bd ce bf bc bc da cb ce fd bf fc ed de ce ca df'
+  )
 })
 
 test('every node computes the same, whatever the order of its view (SPEC R6)', t => {
@@ -33,7 +44,7 @@ test('owners are distinct, and as many as there can be', t => {
   }
 })
 
-test('a joining node takes its share and moves nothing else; leaving undoes it (SPEC R6)', t => {
+test('a join within the caps moves only the share of the new node, and back (SPEC R47)', t => {
   const before = all(places('a', 'b', 'c', 'd'), 2)
   const after = all(places('a', 'b', 'c', 'd', 'e'), 2)
   let gained = 0
@@ -164,5 +175,92 @@ test('owners do not depend on the places that nodes had before (SPEC R44, R45)',
     const others = now.filter(each => each.isLast !== true).length
     const drained = Math.max(0, Math.min(shape.replicas, now.length) - others)
     t.true(owners.every(ids => ids.filter(it => members.get(it)?.isLast).length === drained))
+  }
+})
+
+const DEFAULT_GROUPS = 64
+
+function loadsOf (members: readonly Place[], replicas: number, cache = 'prices'): number[] {
+  const copies = new Placement(cache, { groups: DEFAULT_GROUPS, replicas }).among(members).flat()
+  return members.map(({ id }) => copies.filter(owner => owner === id).length)
+}
+
+test('of 3 to 12 nodes, none has over 1.1 times its share, also with one down (SPEC R48)', t => {
+  for (const seed of seedsWithinBudget(t, 20)) {
+    const random = seededRandom(seed)
+    for (let nodes = 3; nodes <= 12; nodes++) {
+      const members = Array.from({ length: nodes }, (_, i) => ({ id: `${random.uint32()}-${i}` }))
+      for (const up of [members, members.toSpliced(random.uint32() % nodes, 1)]) {
+        for (const replicas of [2, 3]) {
+          const share = DEFAULT_GROUPS * Math.min(replicas, up.length) / up.length
+          const fullest = Math.max(...loadsOf(up, replicas))
+          t.true(fullest <= 1.1 * share, `${fullest} groups, for a share of ${share}`)
+        }
+      }
+    }
+  }
+})
+
+/** An id such as `x1a` is node a on host 1 in zone x. */
+const located = (ids: string): Place[] =>
+  ids.split(' ').map(id => ({ id, zone: id[0], host: id[1] }))
+const weighted = (...weights: number[]): Place[] =>
+  weights.map((weight, i) => ({ id: `n${i}`, weight }))
+
+const CAPS: Record<string, [members: Place[], replicas: number, caps: number[]]> = {
+  'weights': [weighted(1, 1, 2, 2, 2), 2, [17, 17, 35, 35, 35]],
+  'a weight above one copy of each group': [weighted(100, 1, 1, 1, 1), 2, [64, 17, 17, 17, 17]],
+  'a lone node in one of two zones': [located('x1 y1 y2 y3 y4'), 2, [64, 17, 17, 17, 17]],
+  'a large zone among three': [located('x1 x2 x3 x4 y1 z1'), 2, [17, 17, 17, 17, 35, 35]],
+  'fewer zones than replicas': [located('x1 y1 y2 y3 y4'), 3, [64, 35, 35, 35, 35]],
+  'a lone node on one of two hosts': [located('x1a x2a x2b x2c'), 2, [64, 23, 23, 23]],
+  'fewer hosts than replicas': [located('x1a x2a x2b x2c x2d'), 3, [64, 35, 35, 35, 35]],
+  'a drained node': [
+    [...weighted(1, 1, 1, 1), { id: 'last', weight: DRAINED_WEIGHT, isLast: true }],
+    2,
+    [35, 35, 35, 35, 0]
+  ]
+}
+for (const [name, [members, replicas, caps]] of Object.entries(CAPS)) {
+  test(`the cap of a node follows from the share that it can have: ${name} (SPEC R48)`, t => {
+    const loads = Array.from({ length: 40 }, (_, i) => loadsOf(members, replicas, `cache-${i}`))
+    t.deepEqual(members.map((_, i) => Math.max(...loads.map(each => each[i] as number))), caps)
+  })
+}
+
+test('capped owners keep their spread, in any order and after any history (SPEC R6, R40)', t => {
+  for (const seed of seedsWithinBudget(t, 20)) {
+    const random = seededRandom(seed)
+    const below = (end: number): number => random.uint32() % end
+    const [zones, hosts] = [1 + below(4), 1 + below(4)]
+    const shape = { groups: MIN_CAPPED_GROUPS + below(40), replicas: 1 }
+    const kept = new Placement('prices', shape)
+    const members = new Map<string, Place>()
+    const spread = (ids: readonly string[] = []): number[] => {
+      const owners = ids.map(id => members.get(id) as Place)
+      const names = [ids, owners.map(it => it.zone), owners.map(it => `${it.zone} ${it.host}`)]
+      return [ids.length, ...names.map(each => new Set(each).size)]
+    }
+    for (let step = 0; step < 25; step++) {
+      const id = `n${below(12)}`
+      const [zone, host] = [`z${below(zones)}`, `h${below(hosts)}`]
+      if (below(5) === 0) members.delete(id)
+      else members.set(id, { id, weight: below(8) / 3, zone, host })
+      if (below(4) === 0) shape.replicas = 1 + below(4)
+      const now = [...members.values()]
+      const owners = kept.among(now)
+      t.deepEqual(owners, new Placement('prices', shape).among(now.toReversed()))
+      t.deepEqual(
+        owners.map(ids => spread(ids)),
+        owners.map((_, group) => spread(ownersOf(group, now, shape.replicas)))
+      )
+    }
+  }
+})
+
+test('a weight that no setting allows still gives each group its owners', t => {
+  for (const weight of [Infinity, Number.MAX_VALUE, Number.MIN_VALUE, NaN, -1]) {
+    const owners = all(weighted(weight, weight, 1, 1, 1), 2)
+    t.true(owners.every(ids => new Set(ids).size === 2))
   }
 })
