@@ -215,6 +215,7 @@ const CAPS: Record<string, [members: Place[], replicas: number, caps: number[]]>
   'fewer zones than replicas': [located('x1 y1 y2 y3 y4'), 3, [64, 35, 35, 35, 35]],
   'a lone node on one of two hosts': [located('x1a x2a x2b x2c'), 2, [64, 23, 23, 23]],
   'fewer hosts than replicas': [located('x1a x2a x2b x2c x2d'), 3, [64, 35, 35, 35, 35]],
+  'a share below 10': [weighted(...Array<number>(16).fill(1)), 2, Array<number>(16).fill(9)],
   'a drained node': [
     [...weighted(1, 1, 1, 1), { id: 'last', weight: DRAINED_WEIGHT, isLast: true }],
     2,
