@@ -665,6 +665,14 @@ export class LocalNode implements MillpondNode {
 
   #assertCanJoin (): void {
     if (this.#context.messenger.denial !== undefined) throw this.#context.messenger.denial
+    for (const cache of Object.keys(this.#config.caches)) {
+      // Its store has no generation, so it may hold the records of the dropped cache.
+      if ((this.#membership.catalog.created(cache)?.generation ?? 0) === 0) continue
+      throw new ConfigConflictError(
+        `cache ${cache} was dropped and created again on the running cluster. Remove it from the ` +
+          'settings of this node, which then runs it like the others'
+      )
+    }
     const running = [...this.#stores.open].filter(([cache]) => this.#replicas.has(cache))
     assertCanJoin(
       {

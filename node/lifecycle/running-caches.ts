@@ -154,9 +154,9 @@ export class RunningCaches {
    * @throws UnavailableError
    */
   assertGeneration (request: unknown): void {
-    const { op, cache, generation = 0 } = Object(request) as Record<string, unknown>
+    const { op, cache, cacheGeneration = 0 } = Object(request) as Record<string, unknown>
     const own = this.#generationOf(cache as string)
-    if (own === undefined || own === generation || op === 'catalog') return
+    if (own === undefined || own === cacheGeneration || op === 'catalog') return
     throw new UnavailableError(`cache ${cache as string} was dropped and created again`)
   }
 

@@ -36,7 +36,7 @@ export type CatalogEntry = v.InferOutput<typeof CatalogEntries>[number]
 
 /** Marks a request to a node with the generation of its cache. Most caches have 0, or none. */
 export function withGeneration<T extends object> (request: T, generation = 0): T {
-  return generation === 0 ? request : { ...request, generation }
+  return generation === 0 ? request : { ...request, cacheGeneration: generation }
 }
 
 function keyOf ({ cache, field }: Pick<CatalogEntry, 'cache' | 'field'>): string {

@@ -106,7 +106,7 @@ export class ColdAccess implements ParentMemory {
     for (const parent of spilled) cold.tasks.compactOnce(parent)
     throw new UnavailableError(
       `shard ${parents.join(' and ')} and the new shards need ${needed} bytes of memory, but ` +
-        `the budget is ${budget.heapBytes}. Raise memoryBudgetBytes and the heap size`
+        `the budget is ${budget.bytes}. Raise memoryBudgetBytes and the heap size`
     )
   }
 }
@@ -161,7 +161,8 @@ function bytesOverBudget (
   stage: MaterializationStage = 'due'
 ) {
   const [needed, { budget, limits }] = [bytesWithChildren(cold, parents, stage), cold.context]
-  return needed > Math.max(budget.heapBytes, limits.minSplitRoomBytes) ? needed : undefined
+  const charge = cold.account.expectedCharge(needed)
+  return needed > limits.minSplitRoomBytes && charge > budget.bytes ? charge : undefined
 }
 
 /*

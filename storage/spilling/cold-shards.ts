@@ -353,12 +353,12 @@ class Spiller {
     let excess = budget.excessBytes
     for (const shard of this.#leaving.keys()) {
       if (!this.#mayLeave(shard)) this.#leaving.delete(shard)
-      else if (!this.#context.persister.isFailing) excess -= account.bytesOf(shard)
+      else if (!this.#context.persister.isFailing) excess -= account.chargeOf(shard)
     }
     for (const shard of account.temporaryShards) {
       if (excess <= 0) break
       if (this.#leaving.has(shard) || !this.#mayLeave(shard)) continue
-      excess -= account.bytesOf(shard)
+      excess -= account.chargeOf(shard)
       this.leave(shard)
     }
     for (const [shard, leaving] of Array.from(this.#leaving)) yield* this.#spill(shard, leaving)

@@ -5,6 +5,9 @@
  *
  * A temporary shard is resident but not hot: a scan, a fetch or maintenance has loaded it.
  * Temporary shards may use whatever the hot set leaves, and only they are spilled to free memory.
+ *
+ * The JavaScript heap may be much smaller than the budget. So a shard is charged its share of the
+ * heap if that is greater than its share of the budget, and one limit on the charges keeps both.
  */
 import { heapOfObjects, heapOfShard } from '../../engine/cold/heap-size.js'
 import type { Limits } from '../../engine/limits.js'
@@ -166,10 +169,9 @@ const MIN_SHARD_SHARE = 0.25
 
 /** A cache that shares the budget. */
 interface BudgetUser {
-  readonly residentBytes: () => number
-  /** The part of `residentBytes` that lies outside the JavaScript heap. */
-  readonly packedBytes: () => number
-  /** The memory that the cache uses apart from its resident shards. */
+  /** The charge for its resident shards. */
+  readonly chargedBytes: () => number
+  /** The heap that the cache uses apart from its resident shards. */
   readonly otherBytes: () => number
   readonly onTemporaryShard: (shard: number) => void
   /** Called when temporary shards exceed the budget. */
@@ -197,7 +199,12 @@ export class MemoryBudget {
       const range = this.#ranges.findLast(({ firstId }) => firstId <= id)
       range?.user.onTemporaryShard(range.firstShard + id - range.firstId)
     })
-    this.hot.fit(this.heapBytes * HOT_SHARE)
+    this.hot.fit(bytes * HOT_SHARE)
+  }
+
+  /** How much of the budget something takes. @param onHeap the part of `bytes` on the heap */
+  chargeFor (bytes: number, onHeap: number): number {
+    return Math.max(bytes, Math.round(onHeap * (this.bytes / this.heapBytes)))
   }
 
   join (user: BudgetUser): void {
@@ -223,7 +230,7 @@ export class MemoryBudget {
 
   /** How many bytes of temporary shards have to be spilled. Negative if there is free capacity. */
   get excessBytes (): number {
-    return this.#sum(user => user.residentBytes()) - this.#forShards * RESIDENT_SHARE
+    return this.#sum(user => user.chargedBytes()) - this.#forShards * RESIDENT_SHARE
   }
 
   /** Call this when sizes have changed, and periodically. */
@@ -237,12 +244,8 @@ export class MemoryBudget {
   }
 
   get #forShards (): number {
-    const otherBytes = this.#sum(user => user.otherBytes())
-    const left = (bytes: number): number => Math.max(bytes * MIN_SHARD_SHARE, bytes - otherBytes)
-    const resident = this.#sum(user => user.residentBytes())
-    const onHeap = resident - this.#sum(user => user.packedBytes())
-    // Further shards are taken to be like the resident ones.
-    return Math.min(left(this.bytes), left(this.heapBytes) * (onHeap > 0 ? resident / onHeap : 1))
+    const other = this.#sum(user => user.otherBytes())
+    return Math.max(this.bytes * MIN_SHARD_SHARE, this.bytes - this.chargeFor(other, other))
   }
 
   #sum (of: (user: BudgetUser) => number): number {
@@ -261,8 +264,8 @@ const STALE_SHARE = 1 / 8
 interface ResidentShard {
   readonly found: Shard
   bytes: number
-  /** The part of `bytes` outside the heap. */
-  packedBytes: number
+  /** See MemoryBudget.chargeFor. */
+  charge: number
   /** Heap bytes at the last measurement. */
   measuredBytes: number
   heapEntries: number
@@ -300,7 +303,7 @@ export class MemoryAccount {
   /** For each split, latest first: its lowest shard number, and the offset from number to id. */
   readonly #splitRanges: Array<readonly [least: number, shift: number]> = []
   #changed: ResidentShard[] = []
-  #packedBytes = 0
+  #charge = 0
 
   constructor (options: MemoryAccountOptions) {
     const { budget, shards, otherBytes, onWork } = this.#options = options
@@ -309,8 +312,7 @@ export class MemoryAccount {
     this.#used = new Uint8Array(shards)
     this.#user = {
       otherBytes,
-      residentBytes: () => this.bytes,
-      packedBytes: () => this.#packedBytes,
+      chargedBytes: () => this.#charge,
       onTemporaryShard: shard => this.touch(shard, false),
       onExcess: () => {
         if (this.temporaryShards.size > 0) onWork()
@@ -350,12 +352,12 @@ export class MemoryAccount {
   add (found: Shard, bytes: number): void {
     const { shard } = found
     if (this.#residents[shard] !== undefined) return
-    const packedBytes = Math.min(bytes, found.memory.tableBytes)
-    this.#packedBytes += packedBytes
+    const charge = this.#options.budget.chargeFor(bytes, bytes - found.memory.tableBytes)
+    this.#charge += charge
     this.#residents[shard] = {
       found,
       bytes,
-      packedBytes,
+      charge,
       measuredBytes: 0,
       heapEntries: 0,
       loggedEntries: 0,
@@ -372,7 +374,7 @@ export class MemoryAccount {
   /** Removes a shard that is neither in memory nor being loaded. */
   remove (shard: number): void {
     this.bytes -= this.bytesOf(shard)
-    this.#packedBytes -= this.#residents[shard]?.packedBytes ?? 0
+    this.#charge -= this.chargeOf(shard)
     if (this.#residents[shard] !== undefined) this.shards--
     this.#residents[shard] = undefined
     this.temporaryShards.delete(shard)
@@ -381,6 +383,17 @@ export class MemoryAccount {
 
   bytesOf (shard: number): number {
     return this.#residents[shard]?.bytes ?? 0
+  }
+
+  chargeOf (shard: number): number {
+    return this.#residents[shard]?.charge ?? 0
+  }
+
+  /** The charge for shards of this size that are not in memory, going by those that are. */
+  expectedCharge (bytes: number): number {
+    return this.bytes > 0
+      ? Math.round(bytes * (this.#charge / this.bytes))
+      : this.#options.budget.chargeFor(bytes, bytes)
   }
 
   changed (shard: number, deltaBytes = 0): void {
@@ -417,7 +430,8 @@ export class MemoryAccount {
 
   /** See HotSet.admit. */
   admit (shard: number, bytes: number): boolean {
-    const isHot = this.#hot.admit(this.#idOf(shard), bytes, this.#options.clock.monotonicMs())
+    const charge = this.#residents[shard]?.charge ?? this.expectedCharge(bytes)
+    const isHot = this.#hot.admit(this.#idOf(shard), charge, this.#options.clock.monotonicMs())
     if (isHot) this.temporaryShards.delete(shard)
     return isHot
   }
@@ -481,10 +495,11 @@ export class MemoryAccount {
     const bytes = memory.tableBytes + this.#options.indexBytes(found) + resident.measuredBytes +
       (isStale ? 0 : Math.round(grown))
     if (this.#residents[shard] === resident) {
+      const charge = this.#options.budget.chargeFor(bytes, bytes - memory.tableBytes)
       this.bytes += bytes - resident.bytes
-      this.#packedBytes += memory.tableBytes - resident.packedBytes
-      resident.packedBytes = memory.tableBytes
-      this.#hot.resize(this.#idOf(shard), resident.bytes = bytes)
+      this.#charge += charge - resident.charge
+      Object.assign(resident, { bytes, charge })
+      this.#hot.resize(this.#idOf(shard), charge)
     }
     return isStale ? 1 + resident.heapEntries : 1
   }

@@ -205,6 +205,27 @@ test('writes and commits for a dropped cache do not reach its successor', async 
   t.deepEqual(cluster.node('a').status().caches['orders']?.consumerGroups, [])
 })
 
+test('documents work in a created cache, and in its successor', async t => {
+  const { client, wait } = await running(t)
+  for (const text of ['first', 'second']) {
+    await wait(client.createCache('orders', SMALL))
+    const orders = client.cache('orders')
+    await wait(orders.edit('key', 'note', doc => doc.getText('text').insert(0, text)))
+    t.is((await wait(orders.getDocument('key', 'note')))?.getText('text').toJSON(), text)
+    await wait(client.dropCache('orders'))
+  }
+})
+
+test('a node may not have a cache in its settings that was dropped and created again', async t => {
+  const { cluster, client, wait } = await running(t)
+  await wait(client.createCache('orders', SMALL))
+  await wait(client.dropCache('orders'))
+  await wait(client.createCache('orders', SMALL))
+  await t.throwsAsync(cluster.startNode('d', { caches: { orders: SMALL } }), {
+    message: /Remove it from the settings/
+  })
+})
+
 test('a new cache that has to wait leaves the nodes ready', async t => {
   const { cluster, client, wait } = await running(t, { expectNodes: 3 })
   cluster.kill('c')

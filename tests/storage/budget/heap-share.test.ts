@@ -1,27 +1,50 @@
+/** A budget that is larger than the JavaScript heap (SPEC S17). */
 import test from 'ava'
-import { MemoryBudget } from '../../../storage/spilling/memory-budget.js'
+import type { Shard } from '../../../engine/shard.js'
+import { MemoryAccount, MemoryBudget } from '../../../storage/spilling/memory-budget.js'
 
-const [BUDGET, HEAP] = [1200, 200]
+const [BUDGET, HEAP] = [12_000, 2000]
 
-function excessOf (resident: number, packed: number): number {
-  const budget = new MemoryBudget(BUDGET, HEAP)
-  budget.join({
-    residentBytes: () => resident,
-    packedBytes: () => packed,
+function cacheIn (budget: MemoryBudget) {
+  const account = new MemoryAccount({
+    budget,
+    shards: 100,
+    clock: { wallMs: () => 0, monotonicMs: () => 0 },
+    indexBytes: () => 0,
     otherBytes: () => 0,
-    onTemporaryShard: () => {},
-    onExcess: () => {}
+    onWork: () => {}
   })
-  return budget.excessBytes
+  /** Adds shards of 100 bytes. */
+  const fill = (shards: number, tableBytes: number): void => {
+    for (let shard = 0; shard < shards; shard++) {
+      account.add({ shard, memory: { tableBytes } } as Shard, 100)
+    }
+  }
+  return { account, fill }
 }
 
-test('packed records may fill the budget, far beyond the heap (SPEC S17)', t => {
-  t.true(excessOf(1000, 990) <= 0)
-  t.true(excessOf(BUDGET, BUDGET - 10) > 0)
+test('packed records may fill the budget, far beyond the heap', t => {
+  const budget = new MemoryBudget(BUDGET, HEAP)
+  cacheIn(budget).fill(100, 98)
+  t.true(budget.excessBytes <= 0)
+  cacheIn(budget).fill(20, 98)
+  t.true(budget.excessBytes > 0)
 })
 
-test('objects are evicted before they fill the heap, whatever the budget (SPEC S17)', t => {
-  t.true(excessOf(1000, 850) <= 0)
-  t.true(excessOf(1000, 1000 - HEAP) > 0)
-  t.true(excessOf(HEAP, 0) > 0)
+test('objects exceed the budget before they fill the heap', t => {
+  const budget = new MemoryBudget(BUDGET, HEAP)
+  cacheIn(budget).fill(15, 0)
+  t.true(budget.excessBytes <= 0)
+  cacheIn(budget).fill(5, 0)
+  t.true(budget.excessBytes > 0)
+})
+
+test('evicting any shard makes room, also beside a cache of another kind', t => {
+  const budget = new MemoryBudget(BUDGET, HEAP)
+  const packed = cacheIn(budget)
+  packed.fill(60, 98)
+  cacheIn(budget).fill(10, 0)
+  t.true(budget.excessBytes > 0)
+  for (let shard = 0; shard < 15; shard++) packed.account.remove(shard)
+  t.true(budget.excessBytes <= 0)
 })
