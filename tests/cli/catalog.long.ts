@@ -31,7 +31,7 @@ test('a cache is created, indexed, kept across a kill, and dropped with its file
   const node = (name: string) =>
     startNode(t, [...where, '--name', name, '--data', join(folder, name), '--expect-nodes', '2'])
   const filesOf = (name: string) =>
-    readdirSync(join(folder, name)).filter(file => file.startsWith('orders'))
+    readdirSync(join(folder, name)).filter(each => each.startsWith('orders'))
   const nodes = await Promise.all(['a', 'b'].map(node))
 
   const created = await output(t, ['cache', 'create', 'orders', '--shards', '8', ...where])

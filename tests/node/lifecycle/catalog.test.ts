@@ -211,7 +211,7 @@ test('documents work in a created cache, and in its successor', async t => {
     await wait(client.createCache('orders', SMALL))
     const orders = client.cache('orders')
     await wait(orders.edit('key', 'note', doc => doc.getText('text').insert(0, text)))
-    t.is((await wait(orders.getDocument('key', 'note')))?.getText('text').toJSON(), text)
+    t.is((await wait(orders.getDocument('key', 'note')))?.doc.getText('text').toJSON(), text)
     await wait(client.dropCache('orders'))
   }
 })
